@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ox_admin::cluster::{CallError, Command, EventQuery, Response, Timeline};
+use ox_command::session::block_on;
 use ox_proto::SessionId;
 use ox_server::events::{EventKind, RefusalReason};
 use ox_txnlog::CallerError;
@@ -56,25 +57,13 @@ pub(super) fn query_member<T: Response>(
     command: &Command,
 ) -> Result<T, CallerError> {
     let target = Target::resolve(&TargetArgs::for_config(zoo_cfg))?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
     let query = async {
         target.reject_apache().await?;
         query_record(&target, command).await
     };
-    let result = runtime.block_on(async {
-        let result = tokio::time::timeout(LOOKUP_TIMEOUT, query).await;
-        result.unwrap_or_else(|_| {
-            Err(format!(
-                "{}: {}",
-                target.endpoint,
-                timed_out(LOOKUP_TIMEOUT)
-            ))
-        })
-    });
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
+    let result = block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, query).await })?;
+    let result =
+        result.map_err(|_| format!("{}: {}", target.endpoint, timed_out(LOOKUP_TIMEOUT)))?;
     Ok(result?)
 }
 

@@ -19,6 +19,7 @@ use ox_admin::cluster::{
     TopReport,
 };
 use ox_command::output::{self, format_json, ignore_broken_pipe};
+use ox_command::session::block_on;
 use ox_command::text::escape_message;
 use ox_proto::{SessionId, path};
 use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
@@ -145,13 +146,7 @@ pub fn run(command: &ClusterCommand) -> ExitCode {
     }) = command;
     output::run(|out| {
         let target = Target::resolve(arguments)?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let outcome = runtime.block_on(execute(command, target));
-        // Do not wait for pending DNS lookups.
-        runtime.shutdown_background();
-        let outcome = outcome?;
+        let outcome = block_on(execute(command, target))??;
         let written = if arguments.json {
             writeln!(out, "{}", outcome.json)
         } else {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ox_admin::cluster::{ClusterStatus, MemberStatus, Role};
+use ox_command::session::block_on;
 use ox_command::text::escape_for_display;
 use ox_txnlog::shell_quote;
 use tokio::task::JoinSet;
@@ -19,21 +20,16 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 /// reveals no status.
 pub fn fetch_statuses(targets: Vec<Target>) -> Vec<Option<ClusterStatus>> {
     let mut statuses = vec![None; targets.len()];
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let Ok(runtime) = builder.enable_all().build() else {
-        return statuses;
-    };
-    runtime.block_on(async {
+    let fetched = block_on(async {
         let mut tasks = JoinSet::new();
         for (index, target) in targets.into_iter().enumerate() {
             tasks.spawn(async move { (index, fetch_status(target).await) });
         }
-        for (index, status) in tasks.join_all().await {
-            statuses[index] = status;
-        }
+        tasks.join_all().await
     });
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
+    for (index, status) in fetched.unwrap_or_default() {
+        statuses[index] = status;
+    }
     statuses
 }
 

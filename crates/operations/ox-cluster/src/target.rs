@@ -9,7 +9,7 @@ use ox_admin::cluster::{
     AdminToken, CallError, ClusterStatus, Command, Credentials, Response, send_command,
 };
 use ox_command::access::{self, ClientOptions, ServerTarget, TargetKind, format_config_errors};
-use ox_command::four_letter_word::{connect, select_server, send_on_stream};
+use ox_command::four_letter_word::{connect, query_async, select_server};
 use ox_command::srvr::SrvrResponse;
 use ox_config::{ClientConfig, Config, Launch, SaslIdentity};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
@@ -22,9 +22,6 @@ const WORD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limits for commands. They leave the member time to wait for the other members.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The maximum size of the response to a four-letter word.
-const MAX_WORD_RESPONSE_BYTES: usize = 256 << 10;
 
 const WRONG_DIGEST_ADVICE: &str =
     "The digest user name or password does not match the server's superDigest";
@@ -284,17 +281,10 @@ impl Target {
     }
 
     pub(super) async fn send_word(&self, word: &str) -> io::Result<String> {
-        let Endpoint { host, port } = &self.endpoint;
-        let mut response = vec![0; MAX_WORD_RESPONSE_BYTES];
-        let mut free = response.as_mut_slice();
-        let exchange = async {
-            let stream = connect(host, *port).await?;
-            send_on_stream(stream, host, word, self.client.tls.as_ref(), &mut free).await
-        };
-        let sent = timeout(WORD_TIMEOUT, exchange).await;
-        sent.map_err(|_| timed_out(WORD_TIMEOUT))??;
-        let used = MAX_WORD_RESPONSE_BYTES - free.len();
-        Ok(String::from_utf8_lossy(&response[..used]).into_owned())
+        let response = query_async(&self.endpoint, word, self.client.tls.as_ref());
+        timeout(WORD_TIMEOUT, response)
+            .await
+            .map_err(|_| timed_out(WORD_TIMEOUT))?
     }
 }
 

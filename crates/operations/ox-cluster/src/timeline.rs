@@ -77,9 +77,7 @@ fn is_incomplete(record: &RecordSummary, query: &EventQuery) -> bool {
         Some(since_ms) => since_ms < limit_ms,
         None => limit_ms != reach.started_ms,
     });
-    is_too_short
-        || record.omitted_until_ms.is_some()
-        || record.clock_offset_ms != 0
+    is_too_short || record.omitted_until_ms.is_some() || record.clock_offset_ms != 0
 }
 
 fn format_reach(record: &RecordSummary) -> String {

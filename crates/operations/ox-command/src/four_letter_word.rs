@@ -8,10 +8,10 @@ use ox_net::AddressFamilies;
 use ox_proto::Endpoint;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::runtime;
 use tokio::time::timeout;
 
 use crate::access;
+use crate::session::block_on;
 use crate::srvr::SrvrResponse;
 
 /// The timeout for connecting and for each read.
@@ -70,9 +70,19 @@ pub fn query_srvr(server: &Endpoint, tls: Option<&ox_tls::TlsClient>) -> io::Res
 
 /// Returns a server's response to a four-letter word.
 pub fn query(server: &Endpoint, word: &str, tls: Option<&ox_tls::TlsClient>) -> io::Result<String> {
+    block_on(query_async(server, word, tls))?
+}
+
+/// Like [`query`], within a runtime.
+pub async fn query_async(
+    server: &Endpoint,
+    word: &str,
+    tls: Option<&ox_tls::TlsClient>,
+) -> io::Result<String> {
     let mut response = vec![0; MAX_RESPONSE_BYTES];
     let mut free = response.as_mut_slice();
-    send_command(&server.host, server.port, word, tls, &mut free)?;
+    let stream = connect(&server.host, server.port).await?;
+    send_on_stream(stream, &server.host, word, tls, &mut free).await?;
     let used = MAX_RESPONSE_BYTES - free.len();
     Ok(String::from_utf8_lossy(&response[..used]).into_owned())
 }
@@ -85,13 +95,10 @@ pub fn send_command(
     tls: Option<&ox_tls::TlsClient>,
     response: &mut impl Write,
 ) -> io::Result<()> {
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
+    block_on(async {
         let stream = connect(host, port).await?;
         send_on_stream(stream, host, word, tls, response).await
-    })
+    })?
 }
 
 /// Sends a four-letter word on `stream` and copies the response until the server closes the
@@ -161,6 +168,14 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 }
 
 async fn with_timeout<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    with_time_limit(IO_TIMEOUT, future).await
+}
+
+/// Fails with [`io::ErrorKind::TimedOut`] if `future` takes longer than `limit`.
+pub async fn with_time_limit<T>(
+    limit: Duration,
+    future: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server");
-    timeout(IO_TIMEOUT, future).await.map_err(late)?
+    timeout(limit, future).await.map_err(late)?
 }

@@ -1,6 +1,6 @@
 //! Opens an authenticated client session for a command.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 
 use ox_client::{Client, ConnectOptions, Error};
 use ox_proto::path;
@@ -24,11 +24,21 @@ pub fn with_session<T>(
 }
 
 /// Returns a runtime whose tasks keep running while the calling thread blocks.
-pub fn background_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+pub fn background_runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
+}
+
+/// Runs `future` on this thread, and returns without waiting for pending DNS lookups.
+pub fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let output = runtime.block_on(future);
+    runtime.shutdown_background();
+    Ok(output)
 }
 
 /// Opens and authenticates a session, and waits until its server has caught up with the leader.

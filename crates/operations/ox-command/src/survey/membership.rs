@@ -39,8 +39,7 @@ pub fn read_membership(
     if !znode.contains("server.") {
         return Ok(None);
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    if runtime.block_on(is_own_membership(&znode, server, &srvr, tls.is_some())) {
+    if session::block_on(is_own_membership(&znode, server, &srvr, tls.is_some()))? {
         Ok(Some(znode))
     } else {
         Err(format!(

@@ -17,14 +17,13 @@ use ox_admin::cluster::{
 use ox_client::{Client, ConnectOptions, Servers};
 use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
-use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream};
+use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream, with_time_limit};
+use ox_command::session::block_on;
 use ox_command::survey::config_znode::is_own_membership;
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 use ox_net::AddressFamilies;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
 use ox_tls::CertificateInfo;
-use tokio::runtime;
-use tokio::time::timeout;
 
 use crate::ensemble::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 
@@ -121,14 +120,7 @@ fn run_with_timeout<T>(
     limit: Duration,
     future: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let done = runtime.block_on(async { timeout(limit, future).await });
-    let late = |_| io::Error::new(ErrorKind::TimedOut, "timed out waiting for the server");
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    done.map_err(late)?
+    block_on(with_time_limit(limit, future))?
 }
 
 impl Network for TcpNetwork {
