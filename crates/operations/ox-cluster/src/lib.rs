@@ -5,7 +5,7 @@ mod events;
 pub mod four_letter_word;
 pub mod lost_files;
 mod path_users;
-mod survey;
+mod status;
 pub mod tables;
 pub mod target;
 mod timeline;
@@ -164,7 +164,7 @@ async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, Ca
     }
     Ok(match command {
         ClusterCommand::Status(_) => {
-            let (status, warnings) = survey::survey_members(target).await?;
+            let (status, warnings) = status::collect_status(target).await?;
             Outcome {
                 text: tables::format_status(&status),
                 json: format_json(&status),

@@ -41,7 +41,7 @@ use jvm::RunningJvm;
 
 pub(super) use report::{Finding, Report, SETTINGS_ADVICE};
 pub(super) use source::list_changes;
-pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};
+pub(super) use trees::{TreeAgreement, compare_members};
 
 /// The remedy for a setting whose removal would start the server empty or standalone.
 const DATA_SETTING_REMEDY: &str = "keep the server on its current data, ID and members: changing or \

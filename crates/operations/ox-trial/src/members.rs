@@ -6,19 +6,21 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
-use ox_command::four_letter_word::{connect, query, query_srvr};
-use ox_command::session::background_runtime;
+use ox_command::four_letter_word::{query, query_srvr};
 use ox_command::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
-use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use ox_command::survey::{
+    MemberReport, MemberState, UnknownReason, client_address, locate_members, probe_port,
+    survey_members,
+};
+use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId};
 use ox_tls::TlsClient;
-
-use crate::check::client_endpoint;
 
 /// The time allowed for an election, during which healthy members do not serve.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-const NO_QUORUM: &str = "it is running, but is not part of a quorum";
+/// The time limit for all addresses of one election port.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A kind of traffic, and the `mntr` keys that add up to it.
 pub(super) struct Counter {
@@ -73,26 +75,14 @@ pub(super) struct Member {
     pub(super) is_voter: bool,
     /// The client address, if it is known.
     pub(super) address: Option<Endpoint>,
-    pub(super) state: State,
-    election: Vec<Endpoint>,
+    pub(super) state: MemberState,
+    /// The role, or else why there is none.
+    pub(super) status: String,
+    /// The response to `srvr`, if the member is serving.
+    srvr: SrvrResponse,
     /// The numbers in an Oxkeeper member's `mntr`, now and at the start of the trial.
     metrics: BTreeMap<String, u64>,
     initial_metrics: BTreeMap<String, u64>,
-}
-
-#[derive(Clone)]
-pub(super) enum State {
-    Serving {
-        version: String,
-        role: Mode,
-        clients: Option<u64>,
-    },
-    /// It is known not to serve.
-    Down(&'static str),
-    /// It does not respond, which may be the network's fault.
-    Unreachable(String),
-    /// It accepts connections from its peers, but its client port is unknown or cannot be used.
-    NotQueried(String),
 }
 
 impl Member {
@@ -101,23 +91,16 @@ impl Member {
     }
 
     pub(super) fn is_serving(&self) -> bool {
-        matches!(self.state, State::Serving { .. })
+        self.state == MemberState::Serving
     }
 
-    /// Returns the role, or else why it is unknown.
-    pub(super) fn status(&self) -> &str {
-        match &self.state {
-            State::Serving { role, .. } => role.as_str(),
-            State::Unreachable(text) | State::NotQueried(text) => text,
-            State::Down(text) => text,
-        }
+    pub(super) fn is_leader(&self) -> bool {
+        self.srvr.mode == Some(Mode::Leader)
     }
 
     pub(super) fn clients(&self) -> Option<u64> {
-        match self.state {
-            State::Serving { clients, .. } => clients,
-            _ => None,
-        }
+        // The count includes the connection that asks for it.
+        self.srvr.connections.map(|count| count.saturating_sub(1))
     }
 
     /// Returns the product and its version.
@@ -157,124 +140,163 @@ impl Member {
     }
 
     fn version(&self) -> Option<&str> {
-        match &self.state {
-            State::Serving { version, .. } => Some(version),
-            _ => None,
-        }
+        self.srvr.version.as_deref()
     }
+}
 
-    fn query_state(&self, tls: Option<&TlsClient>, is_on_member: bool) -> State {
-        let reason = match self
-            .address
-            .as_ref()
-            .map(|address| query_srvr(address, tls))
-        {
+/// What a member's client port has revealed.
+enum Answer {
+    Serving(SrvrResponse),
+    NoLeader,
+    TimedOut,
+    /// The reason why the member could not be asked.
+    Missing(String),
+}
+
+impl Answer {
+    fn ask(address: Option<&Endpoint>, tls: Option<&TlsClient>) -> Self {
+        let reason = match address.map(|address| query_srvr(address, tls)) {
             None => "its server line has no client port".to_owned(),
             Some(Ok(srvr)) if srvr.is_standalone() => {
                 "a standalone server answers on its client port".to_owned()
             }
-            Some(Ok(srvr)) => match to_state(srvr) {
-                Some(state) => return state,
-                None => "its client port does not answer srvr".to_owned(),
-            },
-            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
-                return State::Unreachable("its client port timed out".into());
+            Some(Ok(srvr)) if srvr.is_leaderless() => return Self::NoLeader,
+            Some(Ok(srvr)) if srvr.version.is_some() && srvr.is_writable() => {
+                return Self::Serving(srvr);
             }
+            Some(Ok(_)) => "its client port does not answer srvr".to_owned(),
+            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => return Self::TimedOut,
             Some(Err(error)) => format!("its client port cannot be used: {error}"),
         };
-        match probe(&self.election) {
-            Ok(()) => State::NotQueried(reason),
-            // A wildcard leads to this host, whichever member it belongs to.
-            Err(_) if self.election.iter().all(Endpoint::is_wildcard) => {
-                State::Unreachable(format!("its address is a wildcard, and {reason}"))
+        Self::Missing(reason)
+    }
+
+    fn to_report(&self) -> MemberReport {
+        match self {
+            Self::Serving(_) => MemberReport::HasLeader,
+            Self::NoLeader => MemberReport::NoLeader,
+            Self::TimedOut => MemberReport::TimedOut,
+            Self::Missing(_) => MemberReport::Missing,
+        }
+    }
+
+    fn describe(&self, state: &MemberState, line: &EnsembleMember) -> String {
+        let is_wildcard = line
+            .addresses
+            .iter()
+            .all(|address| address.election_endpoint().is_wildcard());
+        match (self, state) {
+            (Self::Serving(srvr), _) => srvr.mode.map(Mode::as_str).unwrap_or_default().to_owned(),
+            (Self::NoLeader, _) => "it is running, but is not part of a quorum".to_owned(),
+            (Self::TimedOut, _) => "its client port timed out".to_owned(),
+            (_, MemberState::Down(_)) => "its election port refuses connections".to_owned(),
+            (Self::Missing(reason), MemberState::Unknown(UnknownReason::Unreachable(error))) => {
+                if is_wildcard {
+                    format!("its address is a wildcard, and {reason}")
+                } else {
+                    format!("its election port is unreachable: {error}")
+                }
             }
-            Err(error) if is_on_member && error.kind() == ErrorKind::ConnectionRefused => {
-                State::Down("its election port refuses connections")
-            }
-            Err(error) => State::Unreachable(format!("its election port is unreachable: {error}")),
+            (Self::Missing(reason), _) => reason.clone(),
         }
     }
 }
 
 /// The members to query.
 #[derive(Clone)]
-pub(super) struct Survey {
-    members: Vec<(Member, Option<TlsClient>)>,
-    /// Whether this is a member's host. A firewall may refuse connections from any other.
-    is_on_member: bool,
+pub(super) struct Ensemble {
+    config: EnsembleConfig,
+    /// The member on this host, if there is one.
+    target_id: Option<ServerId>,
+    addresses: BTreeMap<ServerId, Option<Endpoint>>,
+    tls: Option<TlsClient>,
 }
 
-impl Survey {
-    /// Locates the members. One without a client port in its line is assumed to use that of
-    /// `target`, unless it shares its host with another. `tls` applies to the target's port.
+impl Ensemble {
+    /// Locates the members. `tls` applies to the port of `target`, which is also assumed for the members
+    /// without a client port in their line.
     pub(super) fn new(
         config: &EnsembleConfig,
         target_id: Option<ServerId>,
         target: Option<Endpoint>,
         tls: Option<TlsClient>,
     ) -> Self {
-        let port = target.as_ref().map(|target| target.port);
-        let count_users = |address: &Endpoint| {
-            let located = config
-                .members
-                .values()
-                .filter_map(|member| client_endpoint(member, port));
-            located.filter(|other| other == address).count()
-        };
-        let members = config.members.iter().map(|(&id, listed)| {
-            let own = target.clone().filter(|_| Some(id) == target_id);
-            let address = client_endpoint(listed, port).filter(|address| count_users(address) == 1);
-            let tls = tls
-                .clone()
-                .filter(|_| own.is_some() || listed.client.is_none());
-            let member = Member {
-                id,
-                is_voter: config.voters().any(|voter| voter == id),
-                address: own.or(address),
-                state: State::NotQueried(String::new()),
-                election: listed
-                    .addresses
-                    .iter()
-                    .map(ox_proto::PeerAddress::election_endpoint)
-                    .collect(),
-                metrics: BTreeMap::new(),
-                initial_metrics: BTreeMap::new(),
-            };
-            (member, tls)
-        });
-        Self {
-            members: members.collect(),
-            is_on_member: target_id.is_some(),
+        let mut listed = Vec::new();
+        for line in config.members.values() {
+            let host = line.addresses.first().map_or("", |address| &address.host);
+            listed.push((host, client_address(line, None)));
         }
+        let located = locate_members(&listed, target.as_ref().map(|target| target.port));
+        let mut addresses: BTreeMap<_, _> = config.members.keys().copied().zip(located).collect();
+        if let (Some(id), Some(target)) = (target_id, target) {
+            addresses
+                .entry(id)
+                .and_modify(|address| *address = Some(target));
+        }
+        Self {
+            config: config.clone(),
+            target_id,
+            addresses,
+            tls,
+        }
+    }
+
+    fn tls_for(&self, id: ServerId) -> Option<&TlsClient> {
+        let uses_target_port =
+            Some(id) == self.target_id || self.config.members[&id].client.is_none();
+        self.tls.as_ref().filter(|_| uses_target_port)
     }
 
     /// Queries the members' states, and waits for an election to end.
     pub(super) fn query_states(&self) -> Vec<Member> {
         let deadline = Instant::now() + ELECTION_TIMEOUT;
-        let members = self.members.iter().map(|(member, tls)| {
-            let state = loop {
-                match member.query_state(tls.as_ref(), self.is_on_member) {
-                    State::Down(NO_QUORUM) if Instant::now() < deadline => {
+        let mut answers = BTreeMap::new();
+        for (&id, address) in &self.addresses {
+            let answer = loop {
+                match Answer::ask(address.as_ref(), self.tls_for(id)) {
+                    Answer::NoLeader if Instant::now() < deadline => {
                         std::thread::sleep(ELECTION_POLL_INTERVAL)
                     }
-                    state => break state,
+                    answer => break answer,
                 }
             };
-            Member {
-                state,
-                ..member.clone()
-            }
-        });
-        members.collect()
+            answers.insert(id, answer);
+        }
+        let reports = answers.iter().map(|(&id, answer)| (id, answer.to_report()));
+        let states = survey_members(&self.config, reports, |port| self.probe(port));
+        let to_member = |(id, state)| Member {
+            id,
+            is_voter: self.config.voters().any(|voter| voter == id),
+            address: self.addresses[&id].clone(),
+            status: answers[&id].describe(&state, &self.config.members[&id]),
+            state,
+            srvr: match &answers[&id] {
+                Answer::Serving(srvr) => srvr.clone(),
+                _ => SrvrResponse::default(),
+            },
+            metrics: BTreeMap::new(),
+            initial_metrics: BTreeMap::new(),
+        };
+        states.into_iter().map(to_member).collect()
+    }
+
+    /// Connects to an election port. A refusal counts only on a member's host, because a firewall may
+    /// refuse any other, and not for a wildcard, which leads to this host whoever it belongs to.
+    fn probe(&self, port: &Endpoint) -> io::Result<()> {
+        let connected = probe_port(port, CONNECT_TIMEOUT);
+        if self.target_id.is_none() || port.is_wildcard() {
+            return connected.map_err(io::Error::other);
+        }
+        connected
     }
 
     /// Queries the members' states and traffic. `earlier` is the result from the start of the trial,
     /// if any.
     pub(super) fn query(self, earlier: &[Member]) -> Vec<Member> {
         let mut members = self.query_states();
-        for (member, (_, tls)) in members.iter_mut().zip(&self.members) {
+        for member in &mut members {
             if let Some(address) = member.address.as_ref().filter(|_| member.runs_oxkeeper()) {
-                let mntr = query(address, "mntr", tls.as_ref()).unwrap_or_default();
+                let mntr = query(address, "mntr", self.tls_for(member.id)).unwrap_or_default();
                 member.metrics = mntr.lines().filter_map(parse_metric).collect();
             }
             if let Some(earlier) = earlier.iter().find(|earlier| earlier.id == member.id) {
@@ -283,18 +305,6 @@ impl Survey {
         }
         members
     }
-}
-
-fn to_state(srvr: SrvrResponse) -> Option<State> {
-    if srvr.is_leaderless() {
-        return Some(State::Down(NO_QUORUM));
-    }
-    Some(State::Serving {
-        version: srvr.version?,
-        role: srvr.mode?,
-        // The count includes the connection that asks for it.
-        clients: srvr.connections.map(|count| count.saturating_sub(1)),
-    })
 }
 
 fn parse_metric(line: &str) -> Option<(String, u64)> {
@@ -307,14 +317,4 @@ fn sum(metrics: &BTreeMap<String, u64>, counter: &Counter) -> Option<u64> {
         .keys
         .iter()
         .try_fold(0_u64, |sum, key| sum.checked_add(*metrics.get(*key)?))
-}
-
-/// Succeeds if one of the addresses accepts a connection.
-fn probe(addresses: &[Endpoint]) -> io::Result<()> {
-    let runtime = background_runtime()?;
-    let mut result = Err(ErrorKind::NotFound.into());
-    for Endpoint { host, port } in addresses {
-        result = result.or_else(|_: io::Error| runtime.block_on(connect(host, *port)).map(drop));
-    }
-    result
 }

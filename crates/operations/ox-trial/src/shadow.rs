@@ -13,7 +13,7 @@ use ox_command::output::{self, ignore_broken_pipe};
 use ox_command::progress::ProgressIndicator;
 use ox_command::server_config::load_server_config;
 use ox_command::session::background_runtime;
-use ox_command::survey::membership::read_membership;
+use ox_command::survey::read_membership;
 use ox_config::{Config, ConnectionPurpose};
 use ox_observer::{Shadow, VotingMembers, prepare_shadow_dir};
 use ox_toolkit::state::RebuiltState;

@@ -11,7 +11,12 @@ use crate::srvr::SrvrResponse;
 
 /// Returns whether the members in `znode`, which was read from `server`, may be contacted. `srvr`
 /// is that server's response to the four-letter word.
-pub async fn is_own_membership(znode: &str, server: &Endpoint, srvr: &str, uses_tls: bool) -> bool {
+pub(super) async fn is_own_membership(
+    znode: &str,
+    server: &Endpoint,
+    srvr: &str,
+    uses_tls: bool,
+) -> bool {
     let srvr = SrvrResponse::parse(srvr);
     if srvr.is_standalone() {
         return false;

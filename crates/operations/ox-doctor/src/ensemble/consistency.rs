@@ -99,26 +99,29 @@ pub(super) fn check_digests(ensemble: &DiscoveredEnsemble, report: &mut Diagnost
         .map(|member| (member, member.digests()))
         .collect();
     // Report the earliest zxid at which two members differ.
-    let mut zxids: Vec<i64> = members
+    let mut zxids: Vec<Zxid> = members
         .iter()
         .flat_map(|(_, digests)| digests.keys().copied())
         .collect();
     zxids.sort_unstable();
     zxids.dedup();
     for zxid in zxids {
-        let mut digests: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut digests: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (member, known) in &members {
             if let Some(digest) = known.get(&zxid) {
-                digests.entry(digest).or_default().push(member.name());
+                digests
+                    .entry(digest.to_string())
+                    .or_default()
+                    .push(member.name());
             }
         }
         if digests.len() > 1 {
             let sides = digests.into_values().map(|names| names.join(" and "));
             let sides = sides.collect::<Vec<_>>().join(" versus ");
-            let text = format!("the tree digests differ at {}: {sides}", Zxid(zxid));
+            let text = format!("the tree digests differ at {zxid}: {sides}");
             report
                 .findings
-                .push(Finding::new_problem(Id::Div1, text).with_zxid(Zxid(zxid)));
+                .push(Finding::new_problem(Id::Div1, text).with_zxid(zxid));
             return;
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use ox_command::srvr::Mode;
+use ox_command::survey::client_address;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 
 use super::file_settings::FileSettings;
@@ -108,8 +109,8 @@ impl DiscoveredEnsemble {
         for mut member in std::mem::take(&mut self.members) {
             if let Some(config) = self.config.as_ref().filter(|_| member.id.is_none()) {
                 let mut lines = config.members.keys().copied().filter(|id| {
-                    let (at, _) = resolve_client_endpoint(config, *id, &member.at);
-                    is_same_endpoint(&at, &member.at, network)
+                    let at = client_address(&config.members[id], Some(member.at.port));
+                    at.is_some_and(|at| is_same_endpoint(&at, &member.at, network))
                 });
                 member.id = lines.next().filter(|_| lines.next().is_none());
             }
@@ -139,7 +140,11 @@ impl DiscoveredEnsemble {
             .keys()
             .filter(|id| self.member(**id).is_none())
         {
-            let (at, is_guess) = resolve_client_endpoint(config, *id, &near.at);
+            let line = &config.members[id];
+            let Some(at) = client_address(line, Some(near.at.port)) else {
+                continue;
+            };
+            let is_guess = line.client.is_none();
             let reported = self
                 .views
                 .get(id)
@@ -258,29 +263,6 @@ fn query_members(servers: Vec<Endpoint>, network: &dyn Network) -> Vec<QueriedMe
             .map(|member| member.expect("a member query panicked"))
             .collect()
     })
-}
-
-/// Returns a member's client address, and whether it is a guess. If its `server.N` line has no
-/// client port, the port of `known_endpoint` is assumed.
-fn resolve_client_endpoint(
-    config: &EnsembleConfig,
-    id: ServerId,
-    known_endpoint: &Endpoint,
-) -> (Endpoint, bool) {
-    let member = &config.members[&id];
-    let host = member.addresses.first().map(|address| &address.host);
-    let host = host.cloned().unwrap_or_default();
-    match &member.client {
-        None => (Endpoint::new(host, known_endpoint.port), true),
-        Some(client) => {
-            let at = Endpoint::new(client.host.clone(), client.port);
-            if at.is_wildcard() {
-                (Endpoint::new(host, client.port), false)
-            } else {
-                (at, false)
-            }
-        }
-    }
 }
 
 fn is_same_endpoint(left: &Endpoint, right: &Endpoint, network: &dyn Network) -> bool {

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::str::FromStr;
 
 use ox_command::srvr::{Mode, SrvrResponse};
+use ox_command::survey::{conf_value, membership_in_conf, parse_digests, parse_membership};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
 
 use super::transport::{MemberReports, Network};
@@ -161,13 +162,14 @@ impl QueriedMember {
         let config = match (&srvr, &conf) {
             (Err(_), _) => None,
             (Ok(srvr), _) if srvr.is_standalone() => None,
-            (_, Ok(text)) => parse_membership(text),
+            (_, Ok(text)) => membership_in_conf(text).and_then(parse_membership),
             (_, Err(_)) => network
                 .fetch_config(&endpoint)
                 .ok()
-                .and_then(|text| parse(&text)),
+                .and_then(|text| parse_membership(&text)),
         };
-        let id = conf_value(&conf, "serverId").and_then(|id| id.parse().ok());
+        let id = conf_value(conf.as_deref().unwrap_or_default(), "serverId")
+            .and_then(|id| id.parse().ok());
         Self {
             at: endpoint,
             id: id.map(ServerId).filter(|_| config.is_some()),
@@ -266,7 +268,7 @@ impl QueriedMember {
 
     /// Returns the value of `key` in the server's `conf` response.
     pub(super) fn setting(&self, key: &str) -> Option<&str> {
-        conf_value(&self.conf, key)
+        conf_value(self.conf.as_deref().ok()?, key)
     }
 
     /// Like [`Self::setting`], but parses an integer.
@@ -275,14 +277,8 @@ impl QueriedMember {
     }
 
     /// Returns the tree digests in the server's `hash` response, by zxid.
-    pub(super) fn digests(&self) -> BTreeMap<i64, &str> {
-        let lines = self.hash.as_deref().unwrap_or_default().lines();
-        let digests = lines.filter_map(|line| {
-            let (zxid, digest) = line.split_once(": ")?;
-            Some((i64::from_str_radix(zxid, 16).ok()?, digest))
-        });
-        // A server with digests disabled reports zeros.
-        digests.filter(|(_, digest)| *digest != "0").collect()
+    pub(super) fn digests(&self) -> BTreeMap<Zxid, i64> {
+        parse_digests(self.hash.as_deref().unwrap_or_default())
     }
 
     /// Returns the server ID and address, for use in messages.
@@ -336,20 +332,4 @@ fn parse_metric<T: FromStr>(mntr: &CommandResponse, name: &str) -> Option<T> {
             .strip_prefix('\t')
     });
     found?.parse().ok()
-}
-
-fn conf_value<'a>(conf: &'a CommandResponse, key: &str) -> Option<&'a str> {
-    let mut lines = conf.as_ref().ok()?.lines();
-    lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
-}
-
-/// Parses the membership in a `conf` response. Returns `None` for a standalone server.
-fn parse_membership(conf: &str) -> Option<EnsembleConfig> {
-    let (_, text) = conf.split_once("membership: ")?;
-    parse(text)
-}
-
-fn parse(text: &str) -> Option<EnsembleConfig> {
-    let config = EnsembleConfig::parse(text).ok();
-    config.filter(|config| !config.members.is_empty())
 }

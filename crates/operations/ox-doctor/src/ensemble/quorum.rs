@@ -1,10 +1,9 @@
 //! Checks that there is a leader, and that the ensemble can tolerate another failure.
 //!
 //! Invariant: the quorum is reported as lost only if the voters whose state is unknown could not
-//! form one. A timeout proves nothing, because this host may be the one that is cut off.
+//! form one.
 
-use std::io::ErrorKind;
-
+use ox_command::survey::{DownReason, MemberReport, MemberState, survey_members};
 use ox_proto::{EnsembleConfig, ServerId};
 
 use super::discovery::DiscoveredEnsemble;
@@ -32,21 +31,23 @@ impl Voters {
         config: &EnsembleConfig,
         network: &dyn Network,
     ) -> Self {
-        let is_stopped = |id| {
-            config.members[&id].addresses.iter().all(|address| {
-                let connected = network.connect(&address.election_endpoint());
-                connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-            })
-        };
+        let reports = config.voters().map(|id| {
+            let report = match (ensemble.member(id), ensemble.views.get(&id)) {
+                (Some(member), _) if member.has_leader() => MemberReport::HasLeader,
+                (Some(member), _) if member.is_leaderless() => MemberReport::NoLeader,
+                (_, Some(view)) if view.has_leader => MemberReport::HasLeader,
+                (_, Some(_)) => MemberReport::NoLeader,
+                _ => MemberReport::Missing,
+            };
+            (id, report)
+        });
         let mut voters = Self::default();
-        for id in config.voters() {
-            let group = match (ensemble.member(id), ensemble.views.get(&id)) {
-                (Some(member), _) if member.has_leader() => &mut voters.serving,
-                (Some(member), _) if member.is_leaderless() => &mut voters.leaderless,
-                (_, Some(view)) if view.has_leader => &mut voters.serving,
-                (_, Some(_)) => &mut voters.leaderless,
-                _ if is_stopped(id) => &mut voters.stopped,
-                _ => &mut voters.unknown,
+        for (id, state) in survey_members(config, reports, |port| network.connect(port)) {
+            let group = match state {
+                MemberState::Serving => &mut voters.serving,
+                MemberState::Down(DownReason::NoLeader) => &mut voters.leaderless,
+                MemberState::Down(DownReason::Stopped) => &mut voters.stopped,
+                MemberState::Unknown(_) => &mut voters.unknown,
             };
             group.push(id);
             if ensemble

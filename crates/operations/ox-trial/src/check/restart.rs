@@ -8,12 +8,13 @@ use std::path::Path;
 
 use ox_command::access::{ClientOptions, ServerTarget};
 use ox_command::srvr::Mode;
+use ox_command::survey::MemberState;
 use ox_config::{Config, KnownHosts};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use ox_zab::contains_quorum;
 
 use super::report::Report;
-use crate::members::{Member, State, Survey};
+use crate::members::{Ensemble, Member};
 
 const BRING_BACK: &str = "bring the other voters back first, and run this check again. \
     'oxkeeper doctor check' on a member's host shows why it does not serve";
@@ -45,8 +46,8 @@ pub(super) fn check(path: &Path, config: &Config, stand_in: bool, report: &mut R
     }
     let listed = KnownHosts::read(ensemble).resolve(&ensemble.members);
     let (address, tls) = locate_client_port(path, config);
-    let mut others = Survey::new(&listed, Some(ensemble.id), address, tls).query_states();
-    let is_down = |member: &Member| matches!(member.state, State::Down(_));
+    let mut others = Ensemble::new(&listed, Some(ensemble.id), address, tls).query_states();
+    let is_down = |member: &Member| matches!(member.state, MemberState::Down(_));
     let has_no_quorum = others
         .iter()
         .any(|member| member.id == ensemble.id && is_down(member));
@@ -56,7 +57,7 @@ pub(super) fn check(path: &Path, config: &Config, stand_in: bool, report: &mut R
     let ids = |predicate| BTreeSet::from_iter(select(predicate).map(|member| member.id));
     let describe = |predicate| {
         let states =
-            select(predicate).map(|member| format!("{} ({})", member.name(), member.status()));
+            select(predicate).map(|member| format!("{} ({})", member.name(), member.status));
         Vec::from_iter(states).join(", ")
     };
     let outcome = predict(

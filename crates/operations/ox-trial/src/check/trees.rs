@@ -3,12 +3,13 @@
 //! Invariants: only values from the same zxid are compared, so writes cause no false alarm. Unless
 //! all members report the same recent digest, there is a warning.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ox_command::four_letter_word::{query, query_srvr};
+use ox_command::survey::{client_address, parse_digests};
 use ox_config::Config;
-use ox_proto::{ClientAddress, Endpoint, EnsembleMember, ServerId, Zxid};
+use ox_proto::{Endpoint, ServerId, Zxid};
 
 use super::report::Finding;
 
@@ -54,7 +55,7 @@ pub(crate) fn compare_members(config: &Config, is_running: bool) -> Option<TreeA
         return None;
     }
     let own_port = config.client.as_ref().map(|listen| listen.port);
-    let locate = |(&id, member)| Some((id, client_endpoint(member, own_port)?));
+    let locate = |(&id, member)| Some((id, client_address(member, own_port)?));
     let members: Vec<Member> = listed.iter().filter_map(locate).collect();
     let distinct: BTreeSet<String> = members.iter().map(|(_, at)| at.to_string()).collect();
     let is_located = distinct.len() == listed.len();
@@ -91,18 +92,6 @@ pub(crate) fn compare_members(config: &Config, is_running: bool) -> Option<TreeA
                 ),
             ))
         }
-    })
-}
-
-/// Returns a member's client address. Without one in its line, it is assumed to use `own_port`.
-pub(crate) fn client_endpoint(member: &EnsembleMember, own_port: Option<u16>) -> Option<Endpoint> {
-    let host = &member.addresses.first()?.host;
-    Some(match &member.client {
-        Some(client) if [ClientAddress::ANY_HOST, "::"].contains(&client.host.as_str()) => {
-            Endpoint::new(host, client.port)
-        }
-        Some(client) => Endpoint::new(&client.host, client.port),
-        None => Endpoint::new(host, own_port?),
     })
 }
 
@@ -198,14 +187,4 @@ fn query_summaries(members: &[Member]) -> Vec<Option<Summary>> {
         })
     };
     members.iter().map(summarize).collect()
-}
-
-/// Parses the response to `hash`. A server without digests reports none, or zeros.
-fn parse_digests(response: &str) -> BTreeMap<Zxid, i64> {
-    let parse = |line: &str| {
-        let (zxid, digest) = line.split_once(": ")?;
-        let digest = digest.trim().parse().ok().filter(|&digest| digest != 0)?;
-        Some((Zxid(i64::from_str_radix(zxid, 16).ok()?), digest))
-    };
-    response.lines().filter_map(parse).collect()
 }

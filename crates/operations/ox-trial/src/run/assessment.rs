@@ -4,13 +4,13 @@
 
 use std::process::ExitCode;
 
-use ox_command::srvr::Mode;
+use ox_command::survey::{MemberState, UnknownReason};
 use ox_command::text::format_count;
 
 use super::comparison::Comparison;
 use super::evidence::Evidence;
 use crate::check::{self, Finding, TreeAgreement};
-use crate::members::{FAILED_LOGINS, LOGINS, Member, READS, State, WATCH_EVENTS};
+use crate::members::{FAILED_LOGINS, LOGINS, Member, READS, WATCH_EVENTS};
 use crate::shadow;
 
 pub(super) const ATTRACT_CLIENTS: &str = "clients leave a member when it restarts, and do not return \
@@ -264,25 +264,27 @@ impl Assessment {
     fn assess_members(&mut self, members: &[Member]) {
         for member in members {
             let (list, what, remedy) = match member.state {
-                State::Serving { .. } => continue,
-                State::Down(_) => (
+                MemberState::Serving => continue,
+                MemberState::Down(_) => (
                     &mut self.blockers,
                     "is not serving",
                     "bring it back first, because a migration stops another member. Run 'oxkeeper doctor check' on its host",
                 ),
-                State::Unreachable(_) => (
+                MemberState::Unknown(
+                    UnknownReason::ClientPortTimedOut | UnknownReason::Unreachable(_),
+                ) => (
                     &mut self.missing_evidence,
                     "may not be serving",
                     "check that it is running and reachable from this host",
                 ),
-                State::NotQueried(_) => (
+                MemberState::Unknown(UnknownReason::NotQueried) => (
                     &mut self.not_verified,
                     "could not be asked for its version, role and clients",
                     "run the trial with that member's zoo.cfg",
                 ),
             };
             let finding = Finding::new(
-                format!("{} {what}: {}", member.name(), member.status()),
+                format!("{} {what}: {}", member.name(), member.status),
                 remedy,
             );
             if member.is_voter {
@@ -358,13 +360,7 @@ impl Assessment {
             format!("whether the responses of {name}, including its ACL decisions, were those that its clients expect"),
             "check the logs and error rates of the applications that use it",
         ));
-        if matches!(
-            canary.state,
-            State::Serving {
-                role: Mode::Leader,
-                ..
-            }
-        ) {
+        if canary.is_leader() {
             self.not_verified.push(Finding::new(
                 format!("agreement with an Apache ZooKeeper leader, because the leader, {name}, runs Oxkeeper"),
                 "to verify it, run the trial while an Apache ZooKeeper member leads",

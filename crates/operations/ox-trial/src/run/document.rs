@@ -67,7 +67,7 @@ fn member_to_json(member: &Member) -> Value {
         "id": member.id.0,
         "address": member.address.as_ref().map(ToString::to_string),
         "version": member.software(),
-        "status": member.status(),
+        "status": member.status,
         "clients": member.clients(),
         "canary": canary,
     })

@@ -121,7 +121,7 @@ fn add_members(page: &mut Page, members: &[Member]) {
             member.name(),
             or_unknown(member.address.as_ref()),
             or_unknown(member.software()),
-            member.status().to_owned(),
+            member.status.to_owned(),
             or_unknown(member.clients()),
         ]
     });

@@ -12,7 +12,7 @@ use ox_command::four_letter_word::select_server;
 use ox_command::memory_budget::{memory_budget, run_with_limit};
 use ox_command::progress::ProgressIndicator;
 use ox_command::session::background_runtime;
-use ox_command::survey::membership::read_membership;
+use ox_command::survey::read_membership;
 use ox_config::{Config, KnownHosts};
 use ox_observer::{NoLeaderError, VotingMembers};
 use ox_proto::{Endpoint, EnsembleConfig};
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::comparison;
 use super::evidence::Evidence;
 use crate::check::{self, Finding};
-use crate::members::{Member, Survey};
+use crate::members::{Ensemble, Member};
 use crate::shadow;
 use crate::stop::stop_on_signal;
 
@@ -104,7 +104,7 @@ impl Trial {
             return Err(self.describe_standalone());
         };
         let members = KnownHosts::read(ensemble).resolve(&ensemble.members);
-        let survey = Survey::new(&members, Some(ensemble.id), own, self.tls());
+        let survey = Ensemble::new(&members, Some(ensemble.id), own, self.tls());
         let voters = VotingMembers::from_config(&config, &ensemble.members);
         let voters = voters.map_err(|error| describe_failure("the shadow", &error))?;
         let state = self.observe(voters, survey, Some(&config), evidence)?;
@@ -143,7 +143,7 @@ impl Trial {
             let members = EnsembleConfig::parse(&membership)?;
             Ok(Some((
                 voters,
-                Survey::new(&members, None, Some(server), tls),
+                Ensemble::new(&members, None, Some(server), tls),
             )))
         })?;
         let (voters, survey) = found.ok_or_else(|| self.describe_standalone())?;
@@ -176,7 +176,7 @@ impl Trial {
     fn observe(
         &mut self,
         voters: VotingMembers,
-        survey: Survey,
+        survey: Ensemble,
         config: Option<&Config>,
         evidence: &mut Evidence,
     ) -> Result<Option<RebuiltState>, Finding> {

@@ -19,7 +19,7 @@ use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream, with_time_limit};
 use ox_command::session::block_on;
-use ox_command::survey::config_znode::is_own_membership;
+use ox_command::survey::{fetch_own_config, probe_port};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 use ox_net::AddressFamilies;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
@@ -166,18 +166,7 @@ impl Network for TcpNetwork {
         let srvr = self.send_four_letter_word(server, "srvr")?;
         run(async {
             let client = self.open_session(server).await?;
-            let config = client.config(false).await;
-            // Close the session instead of leaving it to expire.
-            let _ = client.close().await;
-            let data = config.map_err(io::Error::other)?.data.unwrap_or_default();
-            let text = String::from_utf8_lossy(&data).into_owned();
-            if is_own_membership(&text, server, &srvr, self.words.tls.is_some()).await {
-                Ok(text)
-            } else {
-                Err(io::Error::other(
-                    "/zookeeper/config does not list this server",
-                ))
-            }
+            fetch_own_config(client, server, &srvr, self.words.tls.is_some()).await
         })
     }
 
@@ -239,7 +228,7 @@ impl Network for TcpNetwork {
         if silent().contains(to) {
             return Err(ErrorKind::TimedOut.into());
         }
-        run(async { connect(&to.host, to.port).await.map(drop) }).or_else(|error| {
+        probe_port(to, REQUEST_TIMEOUT).or_else(|error| {
             match error.kind() {
                 // A server at its connection limit can reset the connection before `connect` returns.
                 ErrorKind::ConnectionReset => return Ok(()),

@@ -4,16 +4,18 @@
 //! for itself is then contacted on its client port, with four-letter words if necessary.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use ox_admin::cluster::{
-    ClusterStatus, Command, DigestSamples, Health, MemberStatus, Role, Source, compare_digests,
+    ClusterStatus, Command, Health, MemberStatus, Role, Source, compare_digests,
 };
 use ox_client::{ConnectOptions, Servers};
 use ox_command::access::ClientSecurity;
 use ox_command::srvr::{Mode, SrvrResponse};
-use ox_command::survey::config_znode::is_own_membership;
+use ox_command::survey::{
+    MemberReport, MemberState, conf_value, fetch_own_config, locate_members, membership_in_conf,
+    parse_digests, parse_membership, probe_port, survey_members,
+};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -39,7 +41,7 @@ enum Probe {
 }
 
 /// Returns the status of the target's ensemble, and warnings about missing information.
-pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec<String>), String> {
+pub(super) async fn collect_status(target: Target) -> Result<(ClusterStatus, Vec<String>), String> {
     let mut warnings = Vec::new();
     let first = probe(&target).await;
     let (own_id, mut status) = match (&first, &target.membership) {
@@ -124,92 +126,71 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
     }
     status.assess();
     if status.failures_tolerated.is_none() {
-        check_silent_members(&mut status).await;
+        check_silent_members(&mut status);
         status.assess();
     }
     Ok((status, warnings))
 }
 
-/// Counts a silent member as down only if its election ports refuse connections. After a timeout,
-/// this host may be the one that is cut off, while the silent members have a quorum.
-async fn check_silent_members(status: &mut ClusterStatus) {
+/// Marks each voter without a role as unavailable if it is known to be down, and else as unknown.
+fn check_silent_members(status: &mut ClusterStatus) {
     let config = status.parsed_config().unwrap_or_default();
-    let mut tasks = JoinSet::new();
-    for (index, member) in status.members.iter().enumerate().take(MAX_PROBES) {
-        let line = member.id.and_then(|id| config.members.get(&ServerId(id)));
-        let Some(line) = line
-            .filter(|_| member.voter && member.role.is_none())
-            .cloned()
-        else {
-            continue;
-        };
-        tasks.spawn(async move {
-            for address in &line.addresses {
-                let port = address.election_endpoint().to_string();
-                match timeout(CONNECT_TIMEOUT, ox_net::connect(&port)).await {
-                    Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
-                    _ => return (index, Health::Unknown),
-                }
-            }
-            (index, Health::Unavailable)
-        });
+    let members = status.members.iter().take(MAX_PROBES);
+    let silent = members.filter(|member| member.voter && member.role.is_none());
+    let reports = silent.filter_map(|member| Some((ServerId(member.id?), MemberReport::Missing)));
+    let states = survey_members(&config, reports, |port| probe_port(port, CONNECT_TIMEOUT));
+    for member in &mut status.members {
+        match member.id.and_then(|id| states.get(&ServerId(id))) {
+            Some(MemberState::Down(_)) => member.health = Health::Unavailable,
+            Some(MemberState::Unknown(_)) => member.health = Health::Unknown,
+            Some(MemberState::Serving) | None => {}
+        }
     }
-    for (index, health) in tasks.join_all().await {
-        status.members[index].health = health;
-    }
+}
+
+/// Returns the address at which each member can be asked.
+fn locate(status: &ClusterStatus, default_port: Option<u16>) -> Vec<Option<Endpoint>> {
+    let members: Vec<_> = status
+        .members
+        .iter()
+        .map(|member| {
+            (
+                member.host.as_str(),
+                member.address.as_deref().and_then(Endpoint::parse),
+            )
+        })
+        .collect();
+    locate_members(&members, default_port)
 }
 
 /// Compares the digests of the members that allow the four-letter word `hash`, which is the only
 /// source for Apache ZooKeeper.
 async fn compare_digests_by_word(target: &Target, status: &mut ClusterStatus) {
     let mut tasks = JoinSet::new();
-    for (index, member) in status.members.iter().enumerate().take(MAX_PROBES) {
-        let is_serving = matches!(
+    let members = status.members.iter().zip(locate(status, None));
+    for (index, (member, endpoint)) in members.enumerate().take(MAX_PROBES) {
+        let has_leader = matches!(
             member.role,
             Some(Role::Leader | Role::Follower | Role::Observer)
         );
-        // An address that several members share, such as loopback, is local to each of them.
-        let is_unique = status
-            .members
-            .iter()
-            .filter(|it| it.address == member.address)
-            .count()
-            == 1;
-        let address = member
-            .address
-            .as_deref()
-            .filter(|_| is_serving && is_unique);
-        if let Some(endpoint) = address.and_then(Endpoint::parse) {
+        if has_leader && let Some(endpoint) = endpoint {
             let peer = target.for_peer(endpoint);
             tasks.spawn(async move { (index, peer.send_word("hash").await) });
         }
     }
     let mut samples = vec![Vec::new(); status.members.len()];
     for (index, response) in tasks.join_all().await {
-        samples[index] = parse_hash(&response.unwrap_or_default());
+        let digests = parse_digests(&response.unwrap_or_default());
+        samples[index] = digests
+            .into_iter()
+            .map(|(zxid, digest)| (zxid.0, digest))
+            .collect();
     }
     for (member, agrees) in status.members.iter_mut().zip(compare_digests(&samples)) {
         if member.digest_agrees != Some(false) {
             member.digest_agrees = agrees.or(member.digest_agrees);
         }
     }
-}
-
-fn parse_hash(response: &str) -> DigestSamples {
-    let parse = |line: &str| {
-        let (zxid, digest) = line.split_once(": ")?;
-        Some((
-            i64::from_str_radix(zxid, 16).ok()?,
-            digest.trim().parse().ok()?,
-        ))
-    };
-    // A server with digests disabled reports zeros.
-    let samples = response
-        .lines()
-        .filter_map(parse)
-        .filter(|(_, digest)| *digest != 0);
-    let by_zxid: BTreeMap<i64, i64> = samples.collect();
-    by_zxid.into_iter().collect()
 }
 
 /// Explains why none of the other members provided a status.
@@ -274,22 +255,15 @@ async fn probe_others(
     own_id: Option<i64>,
 ) -> BTreeMap<Option<i64>, Probe> {
     let mut tasks = JoinSet::new();
-    let silent = status.members.iter().take(MAX_PROBES);
-    for member in silent.filter(|it| it.source != Source::Member && it.id != own_id) {
-        // Members on separate hosts normally use the same client port.
-        let neighbours = status.members.iter().filter(|it| it.host == member.host);
-        let shares_address = |it: &MemberStatus| it.id != member.id && it.address == member.address;
-        let endpoint = match &member.address {
-            // An address that several members share, such as loopback, is local to each of them.
-            Some(_) if status.members.iter().any(shares_address) => None,
-            Some(address) => Endpoint::parse(address),
-            None if neighbours.count() == 1 => Some(Endpoint::new(
-                member.host.trim_matches(['[', ']']),
-                target.endpoint.port,
-            )),
-            None => None,
-        };
-        if let Some(endpoint) = endpoint {
+    let members = status
+        .members
+        .iter()
+        .zip(locate(status, Some(target.endpoint.port)));
+    for (member, endpoint) in members.take(MAX_PROBES) {
+        if member.source != Source::Member
+            && member.id != own_id
+            && let Some(endpoint) = endpoint
+        {
             let (id, peer) = (member.id, target.for_peer(endpoint));
             tasks.spawn(async move { (id, probe(&peer).await) });
         }
@@ -357,31 +331,26 @@ async fn discover_membership(
         return Some((Some(*id), config.clone()));
     }
     let conf = target.send_word("conf").await.unwrap_or_default();
-    let id = conf.lines().find_map(|line| line.strip_prefix("serverId="));
-    let text = match conf.split_once("membership: \n") {
-        Some((_, text)) => text.to_owned(),
+    let text = match membership_in_conf(&conf) {
+        Some(text) => text.to_owned(),
         None if member.role == Some(Role::Looking) => return None,
         None => timeout(SESSION_TIMEOUT, read_config_znode(target))
             .await
             .ok()??,
     };
-    let config = EnsembleConfig::parse(&text).ok()?;
-    let id = id.and_then(|id| id.parse().ok()).map(ServerId);
-    (!config.members.is_empty()).then_some((id, config))
+    let id = conf_value(&conf, "serverId").and_then(|id| id.parse().ok());
+    Some((id.map(ServerId), parse_membership(&text)?))
 }
 
 async fn read_config_znode(target: &Target) -> Option<String> {
+    let srvr = target.send_word("srvr").await.ok()?;
     let Ok(servers) = target.endpoint.to_string().parse::<Servers>();
     let access = ClientSecurity::from(target.client.clone());
     let options = ConnectOptions::default();
     let (client, _, _) = access.connect(&servers, &options).await.ok()?;
-    let config = client.config(false).await;
-    // A failure to close is harmless, because the session expires anyway.
-    let _ = client.close().await;
-    let text = String::from_utf8_lossy(&config.ok()?.data?).into_owned();
-    let srvr = target.send_word("srvr").await.ok()?;
-    let is_own = is_own_membership(&text, &target.endpoint, &srvr, target.client.tls.is_some());
-    is_own.await.then_some(text)
+    fetch_own_config(client, &target.endpoint, &srvr, target.client.tls.is_some())
+        .await
+        .ok()
 }
 
 fn to_member_status(srvr: &SrvrResponse) -> MemberStatus {
