@@ -26,7 +26,7 @@ const TAR_MAGIC_AND_OFFSET: (&[u8], usize) = (b"ustar", 257);
 static IO_BYTES: [AtomicU64; 2] = [AtomicU64::new(0), AtomicU64::new(0)];
 
 /// Returns the number of bytes read and written so far.
-pub fn io_bytes() -> (u64, u64) {
+pub(crate) fn io_bytes() -> (u64, u64) {
     let [read, written] = &IO_BYTES;
     (read.load(Relaxed), written.load(Relaxed))
 }

@@ -69,7 +69,7 @@ pub fn print_warnings(warnings: &[String]) {
 }
 
 /// Prints a line to standard error, with control characters escaped.
-pub fn print_to_stderr(message: &str) {
+pub(crate) fn print_to_stderr(message: &str) {
     // Standard error is unbuffered, so formatting into it would write each character separately.
     let escaped = escape_message(message).to_string();
     eprintln!("{escaped}");

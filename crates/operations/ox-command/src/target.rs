@@ -83,7 +83,7 @@ impl CheckTarget {
     /// For a command that needs only the directories and addresses: reloads an invalid
     /// configuration without `java.env`, which may name files that only the server can read. Also
     /// returns the errors that this avoids.
-    pub fn without_invalid_env_files(self) -> (Self, Option<ConfigErrors>) {
+    pub(crate) fn without_invalid_env_files(self) -> (Self, Option<ConfigErrors>) {
         let Self::InvalidConfig(path, errors) = self else {
             return (self, None);
         };

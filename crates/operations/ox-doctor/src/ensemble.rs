@@ -24,15 +24,15 @@ use crate::id::Id;
 use crate::report::DiagnosticReport;
 use discovery::DiscoveredEnsemble;
 
-pub use discovery::NamedServer;
-pub use file_settings::FileSettings;
-pub use member::ReportedState;
-pub use transport::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
+pub(crate) use discovery::NamedServer;
+pub(crate) use file_settings::FileSettings;
+pub(crate) use member::ReportedState;
+pub(crate) use transport::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 
 /// Checks the ensemble that `servers` belong to. The membership is read from any server that
 /// reveals it, falling back to `configured_members`, the `server.N` entries of a `zoo.cfg`. `now_ms` is Unix time in
 /// milliseconds.
-pub fn check_ensemble(
+pub(crate) fn check_ensemble(
     servers: &[NamedServer],
     configured_members: Option<&EnsembleConfig>,
     network: &dyn Network,

@@ -45,7 +45,7 @@ const FAULTS_WITH_RESTART: [Id; 13] = [
 
 /// The description of a fault, as plain text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FaultExplanation {
+pub(crate) struct FaultExplanation {
     pub id: Id,
     /// A short name, such as "corrupt transaction log".
     pub title: String,
@@ -58,7 +58,7 @@ pub struct FaultExplanation {
 }
 
 impl FaultExplanation {
-    pub fn for_fault(id: Id) -> Self {
+    pub(crate) fn for_fault(id: Id) -> Self {
         let mut fault = Self::from_page(id);
         fault.resolution = select_steps(&fault.resolution, None);
         if may_restart_member(id, None) {

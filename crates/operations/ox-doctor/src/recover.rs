@@ -23,7 +23,7 @@ const MAX_REPAIRS: usize = 3;
 
 /// The kind of server that is recovered. It affects only the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ServerKind {
+pub(crate) enum ServerKind {
     Standalone,
     /// A member of an ensemble, or a server that may be one.
     Member,
@@ -31,7 +31,7 @@ pub enum ServerKind {
 
 impl ServerKind {
     /// Infers the kind without a `zoo.cfg`. A member that has run has a `myid` and epoch files.
-    pub fn infer(server_dirs: &ServerDirs) -> Self {
+    pub(crate) fn infer(server_dirs: &ServerDirs) -> Self {
         let files = server_dirs.data_dir.join(VERSION_DIR_NAME);
         let (_, snapshots) = list_snapshot_files(&files).unwrap_or_default();
         if snapshots.is_empty()
@@ -47,7 +47,7 @@ impl ServerKind {
 
 /// A preview of the next step of `oxkeeper recover`, including which data the step keeps and
 /// discards.
-pub struct RecoveryPreview {
+pub(crate) struct RecoveryPreview {
     step: RecoveryStep,
     kind: ServerKind,
 }
@@ -63,7 +63,7 @@ enum RecoveryStep {
 
 /// Returns store settings that can load any server's data directory, regardless of its
 /// configuration.
-pub fn recovery_store_settings(hash_seed: u64, now_ms: i64) -> StoreSettings {
+pub(crate) fn recovery_store_settings(hash_seed: u64, now_ms: i64) -> StoreSettings {
     let mut settings = StoreSettings {
         max_record: TxnRecord::MAX_LEN,
         now_ms,
@@ -77,7 +77,7 @@ pub fn recovery_store_settings(hash_seed: u64, now_ms: i64) -> StoreSettings {
 ///
 /// # Errors
 /// Fails if the snapshots and logs can be neither loaded nor repaired.
-pub fn preview_recovery(
+pub(crate) fn preview_recovery(
     server_dirs: &ServerDirs,
     kind: ServerKind,
     settings: &StoreSettings,
@@ -131,7 +131,7 @@ pub fn preview_recovery(
 /// # Errors
 /// Fails if a server is using the directories, the snapshots and logs cannot be loaded, or a file
 /// cannot be written.
-pub fn apply_recovery(
+pub(crate) fn apply_recovery(
     server_dirs: &ServerDirs,
     kind: ServerKind,
     settings: &StoreSettings,

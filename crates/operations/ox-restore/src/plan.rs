@@ -57,7 +57,7 @@ pub struct AclUpdate {
 }
 
 /// Compares paths in depth-first order, with siblings sorted by name.
-pub fn compare_paths_depth_first(a: &str, b: &str) -> Ordering {
+pub(crate) fn compare_paths_depth_first(a: &str, b: &str) -> Ordering {
     a.split('/').cmp(b.split('/'))
 }
 
@@ -162,7 +162,7 @@ impl RestorePlan {
     }
 
     /// Creates an empty plan that only creates missing znodes and raises sequence counters.
-    pub fn for_missing_znodes(top: &str) -> Self {
+    pub(crate) fn for_missing_znodes(top: &str) -> Self {
         Self {
             only_missing: true,
             ..Self::new(top)
@@ -170,7 +170,7 @@ impl RestorePlan {
     }
 
     /// Returns the root of the subtree.
-    pub fn subtree_root(&self) -> &str {
+    pub(crate) fn subtree_root(&self) -> &str {
         &self.top
     }
 
@@ -180,7 +180,7 @@ impl RestorePlan {
     /// Takes the znode whose path sorts first, or both if the paths are equal. Before the next
     /// call, the caller must replace each taken znode with the next one from the same input. `None`
     /// means that the input is exhausted.
-    pub fn next_change(
+    pub(crate) fn next_change(
         &mut self,
         desired: &mut Option<DesiredZnode>,
         current: &mut Option<CurrentZnode>,
@@ -290,7 +290,7 @@ impl RestorePlan {
     /// Returns the znode deletions, ordered so that children precede their parents. Deletions are
     /// applied after all other changes. Also appends the remaining messages for the user to
     /// [`Self::notes`].
-    pub fn plan_deletions(&mut self) -> Vec<ZnodeChange> {
+    pub(crate) fn plan_deletions(&mut self) -> Vec<ZnodeChange> {
         let mut changes = Vec::new();
         let mut kept: Option<String> = None;
         for CurrentZnode {
@@ -360,7 +360,7 @@ impl ChangeBatch {
 
     /// Adds a change to the batch. If the batch would exceed its size limit, starts a new batch and
     /// returns the previous changes, which must be applied first.
-    pub fn add_change(&mut self, change: ZnodeChange) -> Option<Vec<ZnodeChange>> {
+    pub(crate) fn add_change(&mut self, change: ZnodeChange) -> Option<Vec<ZnodeChange>> {
         let mut bytes = Vec::new();
         MultiOp::encode_all(std::slice::from_ref(&change.to_multi_op()), &mut bytes);
         let is_full = self.length + bytes.len() > self.limit && !self.changes.is_empty();
@@ -371,7 +371,7 @@ impl ChangeBatch {
     }
 
     /// Removes and returns all changes.
-    pub fn take_changes(&mut self) -> Vec<ZnodeChange> {
+    pub(crate) fn take_changes(&mut self) -> Vec<ZnodeChange> {
         self.length = 0;
         std::mem::take(&mut self.changes)
     }
@@ -379,7 +379,7 @@ impl ChangeBatch {
 
 impl ZnodeChange {
     /// Converts the change to a multi operation.
-    pub fn to_multi_op(&self) -> MultiOp {
+    pub(crate) fn to_multi_op(&self) -> MultiOp {
         match self {
             Self::Create(request) => MultiOp::Create(request.clone()),
             Self::SetData { request, .. } => MultiOp::SetData(request.clone()),

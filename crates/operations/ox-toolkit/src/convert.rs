@@ -10,7 +10,7 @@ use crate::snapshot::{find_snapshot, parse_snapshot_path};
 
 /// Copies the snapshot `source` to the new file `destination`. The extension selects the compression, as it
 /// does for a server: `snapshot.5`, `snapshot.5.gz` or `snapshot.5.snappy`.
-pub fn convert_snapshot_file(source: &Path, destination: &Path) -> Result<(), CallerError> {
+pub(crate) fn convert_snapshot_file(source: &Path, destination: &Path) -> Result<(), CallerError> {
     let old = find_snapshot(source)?;
     let (zxid, compression) = match (
         parse_snapshot_path(destination),

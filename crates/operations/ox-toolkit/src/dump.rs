@@ -14,7 +14,7 @@ use crate::logs::{
 use crate::{describe, json};
 
 /// Prints log records and tracks whether the logs were intact.
-pub struct LogDumper<'a, W> {
+pub(crate) struct LogDumper<'a, W> {
     pub out: &'a mut W,
     pub filter: &'a TxnFilter,
     /// Whether to print JSON lines instead of text.
@@ -26,7 +26,7 @@ pub struct LogDumper<'a, W> {
 }
 
 impl<'a, W: Write> LogDumper<'a, W> {
-    pub fn new(out: &'a mut W, filter: &'a TxnFilter, json: bool) -> Self {
+    pub(crate) fn new(out: &'a mut W, filter: &'a TxnFilter, json: bool) -> Self {
         Self {
             out,
             filter,
@@ -38,7 +38,7 @@ impl<'a, W: Write> LogDumper<'a, W> {
     }
 
     /// Prints all records that are currently available.
-    pub fn print_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
+    pub(crate) fn print_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
         while let Some(found) = logs.next_item()? {
             self.print_item(logs.path(), &found)?;
         }
@@ -46,7 +46,7 @@ impl<'a, W: Write> LogDumper<'a, W> {
     }
 
     /// Advances past all records that are currently available, without printing them.
-    pub fn skip_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
+    pub(crate) fn skip_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
         while let Some(found) = logs.next_item()? {
             match found {
                 LogItem::Record { record, .. } => self.last = Some(record.header.zxid),

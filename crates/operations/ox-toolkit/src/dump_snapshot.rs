@@ -14,7 +14,7 @@ use crate::snapshot::{SnapshotItem, SnapshotZnode, read};
 use crate::time::format_local_time;
 
 /// Prints the znodes at or below `paths`, in file order. With no paths, prints the entire snapshot.
-pub fn print_snapshot_contents(
+pub(crate) fn print_snapshot_contents(
     out: &mut impl Write,
     file: &SnapshotFile,
     paths: &[String],

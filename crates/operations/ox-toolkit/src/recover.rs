@@ -20,7 +20,7 @@ use crate::new_file::AtomicFileWriter;
 
 /// The result of recovering a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogRecoveryOutcome {
+pub(crate) struct LogRecoveryOutcome {
     /// The number of records in the new log.
     pub records: u64,
     /// The number of records whose length or end marker was repaired.
@@ -32,7 +32,7 @@ pub struct LogRecoveryOutcome {
 
 /// The position in a corrupt log at which a server's replay would stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplayStopPosition {
+pub(crate) struct ReplayStopPosition {
     pub offset: u64,
     pub why: String,
     /// The number of valid records after this position. They are not copied to the new log.
@@ -40,7 +40,10 @@ pub struct ReplayStopPosition {
 }
 
 /// Copies the recoverable records of the log `source` to the new file `destination`.
-pub fn recover_log(source: &Path, destination: &Path) -> Result<LogRecoveryOutcome, PathError> {
+pub(crate) fn recover_log(
+    source: &Path,
+    destination: &Path,
+) -> Result<LogRecoveryOutcome, PathError> {
     if FileKind::detect(source)? == FileKind::Directory {
         return Err(PathError::Kind {
             path: source.to_path_buf(),

@@ -11,7 +11,7 @@ use crate::operation::is_within_subtree;
 
 /// Size statistics for a subtree, including its root znode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct SubtreeStats {
+pub(crate) struct SubtreeStats {
     pub znodes: u64,
     /// Total data size, in bytes.
     pub bytes: u64,
@@ -19,7 +19,7 @@ pub struct SubtreeStats {
 }
 
 /// The znode count and data size of each subtree, down to a given depth.
-pub struct SubtreeSummary {
+pub(crate) struct SubtreeSummary {
     top: String,
     /// The number of levels below `top` that are reported separately.
     depth: usize,
@@ -28,7 +28,7 @@ pub struct SubtreeSummary {
 
 impl SubtreeSummary {
     /// Creates a summary of the subtree at `top`.
-    pub fn new(top: &str, depth: usize) -> Self {
+    pub(crate) fn new(top: &str, depth: usize) -> Self {
         Self {
             top: top.trim_end_matches('/').to_owned(),
             depth,
@@ -37,7 +37,7 @@ impl SubtreeSummary {
     }
 
     /// Adds a znode to the totals of every subtree that contains it.
-    pub fn add_znode(&mut self, path: &str, bytes: usize, is_ephemeral: bool) {
+    pub(crate) fn add_znode(&mut self, path: &str, bytes: usize, is_ephemeral: bool) {
         if !is_within_subtree(path, &self.top) {
             return;
         }
@@ -58,7 +58,7 @@ impl SubtreeSummary {
     }
 
     /// Iterates over the subtrees, parents first.
-    pub fn subtree_sizes(&self) -> impl Iterator<Item = (&str, &SubtreeStats)> {
+    pub(crate) fn subtree_sizes(&self) -> impl Iterator<Item = (&str, &SubtreeStats)> {
         self.sizes.iter().map(|(path, size)| {
             let path = if path.is_empty() { "/" } else { path.as_str() };
             (path, size)
@@ -66,7 +66,7 @@ impl SubtreeSummary {
     }
 
     /// Prints one line per subtree: as JSON, as aligned columns on a terminal, or tab-separated.
-    pub fn print_subtrees(
+    pub(crate) fn print_subtrees(
         &self,
         out: &mut impl Write,
         json: bool,

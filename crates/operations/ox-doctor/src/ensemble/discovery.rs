@@ -13,7 +13,7 @@ use super::transport::{MemberReports, MemberView, Network};
 
 /// A server that the user has named by its address or its `zoo.cfg`.
 #[derive(Clone, Debug)]
-pub struct NamedServer {
+pub(crate) struct NamedServer {
     pub at: Endpoint,
     /// The ID in its `myid` file.
     pub id: Option<ServerId>,

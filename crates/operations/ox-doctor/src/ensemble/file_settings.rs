@@ -19,7 +19,7 @@ pub(super) const SHARED_SETTINGS: [&str; 5] = [
 
 /// The settings in a `zoo.cfg` that are compared with those of the running servers.
 #[derive(Clone, Debug)]
-pub struct FileSettings {
+pub(crate) struct FileSettings {
     pub(super) path: PathBuf,
     /// The effective values of the shared settings.
     pub(super) values: Vec<(&'static str, u128)>,
@@ -31,7 +31,7 @@ pub struct FileSettings {
 }
 
 impl FileSettings {
-    pub fn new(path: &Path, config: &Config, is_draft: bool) -> Self {
+    pub(crate) fn new(path: &Path, config: &Config, is_draft: bool) -> Self {
         let sessions = &config.sessions;
         let ensemble = config.ensemble.as_ref();
         let values = [

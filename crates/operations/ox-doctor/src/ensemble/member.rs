@@ -19,7 +19,7 @@ const MAX_CONNECTIONS_TO_LIST: f64 = 5000.0;
 
 /// The recovery state that an Oxkeeper server reports in `mntr`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReportedState {
+pub(crate) struct ReportedState {
     pub state: String,
     pub reason: String,
     pub cluster: String,
@@ -28,7 +28,7 @@ pub struct ReportedState {
 impl ReportedState {
     /// Parses the recovery state from an `mntr` response. Returns `None` if the response does not
     /// include it, as is the case with Apache ZooKeeper.
-    pub fn parse(mntr: &str) -> Option<Self> {
+    pub(crate) fn parse(mntr: &str) -> Option<Self> {
         let value = |key| {
             let mut pairs = mntr.lines().filter_map(|line| line.split_once('\t'));
             pairs.find_map(|pair| (pair.0 == key).then(|| pair.1.to_owned()))
@@ -42,7 +42,7 @@ impl ReportedState {
 
     /// Returns the ID of the fault that this recovery state indicates, or `None` if the state is
     /// healthy.
-    pub fn fault_id(&self) -> Option<Id> {
+    pub(crate) fn fault_id(&self) -> Option<Id> {
         match (&*self.state, &*self.reason) {
             ("recovering", _) | ("fenced", "missing_log") => Some(Id::Log5),
             ("fenced", "digest_mismatch" | "unreplicated_writes") => Some(Id::Div1),

@@ -19,7 +19,7 @@ const MAX_LISTED_ZNODES: usize = 3;
 
 impl LargeZnode {
     /// Returns `true` if the znode is worth reporting.
-    pub fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         self.data_bytes >= WARNING_BYTES / 2
             || self
                 .child_list_bytes

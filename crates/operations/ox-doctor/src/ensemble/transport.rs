@@ -9,7 +9,7 @@ use ox_tls::CertificateInfo;
 
 /// The network operations that the checks use. Each call opens at most one connection and times out
 /// within seconds.
-pub trait Network: Sync {
+pub(crate) trait Network: Sync {
     /// Sends a four-letter word and returns the response.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ pub trait Network: Sync {
 
 /// A znode whose data or child list may exceed a client's `jute.maxbuffer`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LargeZnode {
+pub(crate) struct LargeZnode {
     pub path: String,
     pub data_bytes: usize,
     pub children: usize,
@@ -73,7 +73,7 @@ pub struct LargeZnode {
 
 /// An ensemble according to one Oxkeeper member.
 #[derive(Clone, Debug)]
-pub struct EnsembleView {
+pub(crate) struct EnsembleView {
     pub reported_by: ServerId,
     pub config: EnsembleConfig,
     /// The members whose role it knows, including itself.
@@ -81,7 +81,7 @@ pub struct EnsembleView {
 }
 
 #[derive(Clone, Debug)]
-pub struct MemberView {
+pub(crate) struct MemberView {
     pub client_address: Option<Endpoint>,
     pub has_leader: bool,
     /// Whether it has no vote because it is empty and `db.autocreate` is false.
@@ -92,7 +92,7 @@ pub struct MemberView {
 
 /// What an Oxkeeper server reveals to a privileged caller.
 #[derive(Clone, Debug, Default)]
-pub struct MemberReports {
+pub(crate) struct MemberReports {
     /// The server ID, or `None` for a standalone server.
     pub id: Option<ServerId>,
     /// The responses to four-letter words, by word.

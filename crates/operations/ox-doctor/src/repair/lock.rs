@@ -14,7 +14,7 @@ use super::changes;
 use super::plan::RepairError;
 
 /// An exclusive lock on a server's directories, released on drop.
-pub struct DirectoryLock {
+pub(crate) struct DirectoryLock {
     files: Vec<Box<dyn Any + Send + Sync>>,
     /// The lock files that were created when acquiring this lock. They are removed on drop.
     created: Vec<PathBuf>,
@@ -34,7 +34,7 @@ impl DirectoryLock {
     ///
     /// # Errors
     /// Fails if a running server is using the directories, or if that cannot be determined.
-    pub fn acquire(server_dirs: &ServerDirs) -> Result<Self, RepairError> {
+    pub(crate) fn acquire(server_dirs: &ServerDirs) -> Result<Self, RepairError> {
         let mut reserved = Self {
             files: Vec::new(),
             created: Vec::new(),

@@ -25,15 +25,15 @@ use crate::id::Id;
 
 pub(crate) use file_ownership::restore_ownership;
 pub(crate) use history::{SYNC_MARKER_FILE, is_followed_by_records};
-pub use lock::DirectoryLock;
-pub use plan::{RepairError, RepairPlan};
+pub(crate) use lock::DirectoryLock;
+pub(crate) use plan::{RepairError, RepairPlan};
 
 impl RepairPlan {
     /// Plans the repair of a fault without modifying any file.
     ///
     /// # Errors
     /// Fails if the fault is absent or cannot be repaired automatically.
-    pub fn new(id: Id, place: &ServerDirs) -> Result<Self, RepairError> {
+    pub(crate) fn new(id: Id, place: &ServerDirs) -> Result<Self, RepairError> {
         let dirs = open_data_dirs(place, false)?;
         let plan = match id {
             Id::Log1 | Id::Log2 | Id::Log3 | Id::Log5 => history::plan_log_repair(id, &dirs, false),
@@ -81,7 +81,7 @@ impl RepairPlan {
     }
 
     /// Describes the transactions that the repair discards, if any.
-    pub fn describe_data_loss(&self) -> Option<String> {
+    pub(crate) fn describe_data_loss(&self) -> Option<String> {
         (!self.lost.is_empty()).then(|| self.lost.to_string())
     }
 
@@ -89,7 +89,7 @@ impl RepairPlan {
     ///
     /// # Errors
     /// Fails on an I/O error. Running the repair again resumes it.
-    pub fn apply_repair(
+    pub(crate) fn apply_repair(
         &self,
         server_dirs: &ServerDirs,
         _lock: &DirectoryLock,

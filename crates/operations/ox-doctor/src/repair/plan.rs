@@ -10,7 +10,7 @@ use crate::history::LostTransactions;
 use crate::id::Id;
 
 /// A repair that has not been applied yet.
-pub struct RepairPlan {
+pub(crate) struct RepairPlan {
     pub(super) changes: FileChanges,
     /// The transactions that the repair discards.
     pub(crate) lost: LostTransactions,
@@ -33,7 +33,7 @@ impl fmt::Display for RepairPlan {
 
 /// The reason why a repair cannot be planned or applied.
 #[derive(Debug)]
-pub enum RepairError {
+pub(crate) enum RepairError {
     /// The requested fault is not present in the directory, so there is nothing to repair.
     Healthy(Id),
     /// The fault needs manual intervention, which the message describes.

@@ -70,7 +70,7 @@ impl BackupSource {
     /// Writes a backup. If `base_manifest` is given, the backup is incremental, provided that
     /// the logs still contain all transactions after that backup. `now_ms` is in milliseconds since
     /// the Unix epoch.
-    pub fn write_backup(
+    pub(crate) fn write_backup(
         &self,
         destination: BackupDestination<'_>,
         base_manifest: Option<&BackupManifest>,

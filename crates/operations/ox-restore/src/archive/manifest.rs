@@ -125,7 +125,7 @@ impl BackupManifest {
     }
 
     /// Returns a warning if this backup, which is at `path`, was taken despite a digest mismatch.
-    pub fn describe_source_mismatch(&self, path: &Path) -> Option<String> {
+    pub(crate) fn describe_source_mismatch(&self, path: &Path) -> Option<String> {
         Some(format!(
             "{} was taken despite a {}. Its data may be wrong, so prefer another backup",
             path.display(),
@@ -172,7 +172,7 @@ impl BackupManifest {
     }
 
     /// Returns the zxid of the last transaction.
-    pub fn last_zxid(&self) -> Zxid {
+    pub(crate) fn last_zxid(&self) -> Zxid {
         filter::parse_zxid(&self.zxid).unwrap_or_default()
     }
 
@@ -184,19 +184,19 @@ impl BackupManifest {
     }
 
     /// Returns the tree digest after the last transaction, if known.
-    pub fn tree_digest(&self) -> Option<i64> {
+    pub(crate) fn tree_digest(&self) -> Option<i64> {
         let digits = self.digest.as_ref()?.strip_prefix("0x")?;
         Some(u64::from_str_radix(digits, 16).ok()?.cast_signed())
     }
 
     /// Returns the time of the last transaction in milliseconds since the Unix epoch, if known.
-    pub fn last_txn_time_ms(&self) -> Option<i64> {
+    pub(crate) fn last_txn_time_ms(&self) -> Option<i64> {
         parse_timestamp(&self.last.as_ref()?.time).ok()
     }
 
     /// Returns whether `record` is the backup's last transaction. Compares the zxid and, where
     /// available, the header fields and the digest.
-    pub fn matches_last_txn(&self, record: &TxnRecord) -> bool {
+    pub(crate) fn matches_last_txn(&self, record: &TxnRecord) -> bool {
         let header = &record.header;
         let last = self.last.as_ref();
         let digests = self.tree_digest().zip(record.digest.as_ref());

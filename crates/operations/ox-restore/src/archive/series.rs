@@ -101,7 +101,7 @@ impl BackupSeries {
 
     /// Returns the path at which to write the backup that starts at `now_ms`, in milliseconds since
     /// the Unix epoch.
-    pub fn unverified_path(&self, now_ms: i64) -> PathBuf {
+    pub(crate) fn unverified_path(&self, now_ms: i64) -> PathBuf {
         self.path_for(&format_utc_time(now_ms))
             .with_added_extension(UNVERIFIED_EXTENSION)
     }
@@ -111,7 +111,7 @@ impl BackupSeries {
     /// # Errors
     ///
     /// Deletes the backup and returns [`SeriesError::Unverified`] if it or its source is corrupt.
-    pub fn add(&self, outcome: BackupOutcome) -> Result<NewestBackup<'_>, SeriesError> {
+    pub(crate) fn add(&self, outcome: BackupOutcome) -> Result<NewestBackup<'_>, SeriesError> {
         let path = self.path_for(&outcome.manifest.made);
         let unverified = path.with_added_extension(UNVERIFIED_EXTENSION);
         let mut problems = outcome.warnings;
@@ -185,7 +185,7 @@ impl BackupSeries {
 
 impl NewestBackup<'_> {
     /// Deletes the backups that are older than the `keep` newest intact ones, including this one.
-    pub fn delete_expired(
+    pub(crate) fn delete_expired(
         &self,
         keep: NonZeroUsize,
         report: &mut dyn FnMut(RetentionEvent),

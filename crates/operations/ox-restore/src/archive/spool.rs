@@ -60,7 +60,7 @@ impl SpoolFile {
     /// Copies a backup from the stream called `name`. Copying stops where the stream ceases to be a
     /// plausible archive, so that endless garbage cannot fill the disk. The caller must verify the
     /// copy, which reports what is wrong with it.
-    pub fn receive(stream: impl Read, name: &Path) -> Result<Self, IoFailure> {
+    pub(crate) fn receive(stream: impl Read, name: &Path) -> Result<Self, IoFailure> {
         let spool = Self::create()?;
         let mut copy = CopyingReader {
             stream,

@@ -183,7 +183,7 @@ fn for_each_chunk(
 
 impl BackupChainVerifier {
     /// Returns the number of znodes after the last replayed backup, if it could be replayed.
-    pub fn znode_count(&self) -> Option<usize> {
+    pub(crate) fn znode_count(&self) -> Option<usize> {
         self.past.as_ref().map(|past| past.tree.node_count())
     }
 

@@ -57,7 +57,7 @@ impl BackupArchiveWriter {
 
     /// Writes a full backup. `source` is the data directory or server address as given by the user,
     /// and `epoch` is the highest epoch that the source has seen.
-    pub fn write_full_backup(
+    pub(crate) fn write_full_backup(
         mut self,
         state: &RebuiltState,
         source: String,
@@ -84,7 +84,7 @@ impl BackupArchiveWriter {
     }
 
     /// Starts an incremental backup that continues from the backup described by `base_manifest`.
-    pub fn start_incremental_backup(
+    pub(crate) fn start_incremental_backup(
         self,
         base_manifest: &BackupManifest,
         source: String,

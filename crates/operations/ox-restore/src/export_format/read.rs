@@ -87,23 +87,23 @@ impl<R: BufRead> ExportReader<R> {
     }
 
     /// Returns the root path of the exported subtree.
-    pub fn root_path(&self) -> &str {
+    pub(crate) fn root_path(&self) -> &str {
         &self.top
     }
 
     /// Returns whether the export's format version records sequence counters.
-    pub fn has_sequence_counters(&self) -> bool {
+    pub(crate) fn has_sequence_counters(&self) -> bool {
         self.has_sequence_counters
     }
 
     /// Returns the number of the first literal data line read so far that ends in whitespace. An
     /// export has no such lines, so an editor has probably added it.
-    pub fn first_padded_line(&self) -> Option<u64> {
+    pub(crate) fn first_padded_line(&self) -> Option<u64> {
         self.padded_line
     }
 
     /// Returns the next znode, or `None` at the end of the export.
-    pub fn next_znode(&mut self) -> Result<Option<DesiredZnode>, ReadError> {
+    pub(crate) fn next_znode(&mut self) -> Result<Option<DesiredZnode>, ReadError> {
         let Some(path) = self.next.take() else {
             return Ok(None);
         };

@@ -46,7 +46,7 @@ pub(crate) fn build_counter_step(parent: &str) -> ([MultiOp; 2], usize) {
 
 impl SequenceCounterUpdate {
     /// Describes the consequence of not applying this update, for the given reason.
-    pub fn describe_failure(&self, reason: impl fmt::Display) -> String {
+    pub(crate) fn describe_failure(&self, reason: impl fmt::Display) -> String {
         format!(
             "cannot raise the sequence counter of {} from {} to {}: {reason}. Sequence numbers will \
              repeat, which makes ClickHouse discard inserts. oxkeeper copy and oxkeeper restore --to \
@@ -66,18 +66,18 @@ impl SequenceCounterUpdate {
     }
 
     /// Returns approximately how many bytes the update adds to the transaction log.
-    pub fn estimated_log_bytes(&self) -> usize {
+    pub(crate) fn estimated_log_bytes(&self) -> usize {
         self.step_count().saturating_mul(self.step().1)
     }
 
     /// Returns the number of requests that [`Self::build_multi_requests`] builds.
-    pub fn request_count(&self, max_bytes: usize) -> usize {
+    pub(crate) fn request_count(&self, max_bytes: usize) -> usize {
         let per_transaction = (max_bytes / self.step().1).max(1);
         self.step_count().div_ceil(per_transaction)
     }
 
     /// Returns the multi requests that advance the counter, each at most `max_bytes` bytes long.
-    pub fn build_multi_requests(
+    pub(crate) fn build_multi_requests(
         &self,
         max_bytes: usize,
     ) -> impl Iterator<Item = Vec<MultiOp>> + use<> {
