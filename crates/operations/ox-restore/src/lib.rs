@@ -25,5 +25,9 @@ mod znode_spool;
 // Each crate uses only some of these fixtures.
 #[cfg(test)]
 #[allow(dead_code)]
-#[path = "../../ox-toolkit/src/testing/mod.rs"]
+#[path = "../../ox-toolkit/src/records/testing.rs"]
+mod record_testing;
+#[cfg(test)]
+#[allow(dead_code)]
+#[path = "../../ox-toolkit/src/testing.rs"]
 mod testing;

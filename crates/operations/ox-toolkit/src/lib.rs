@@ -35,6 +35,6 @@ pub mod sync_markers;
 mod testing;
 pub mod time;
 
-// The tests of ox-restore compile `testing` too, so it refers to this crate by name.
+// The tests of ox-restore compile the `testing` modules too, so they refer to this crate by name.
 #[cfg(test)]
 extern crate self as ox_toolkit;

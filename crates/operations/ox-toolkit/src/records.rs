@@ -6,6 +6,8 @@
 //! the most recent headers.
 
 mod gaps;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -228,7 +230,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::testing::records::{encode_log_file, make_delete_record};
+    use crate::records::testing::{encode_log_file, make_delete_record};
 
     /// Reads the logs and returns their zxids as a string, with `?` marking a possible gap and `!`
     /// marking a definite gap.

@@ -6,10 +6,10 @@ use ox_proto::{
 use ox_txnlog::DataDirs;
 
 use super::*;
-use crate::state::RebuiltState;
-use crate::testing::records::{
+use crate::records::testing::{
     encode_log_file, make_create_txn, make_delete_record, make_record, make_set_data_txn,
 };
+use crate::state::RebuiltState;
 use crate::testing::write_snapshot;
 
 /// Returns the printed history without timestamps, and whether it is complete.

@@ -5,11 +5,11 @@ use ox_command::layout::VERSION_DIR_NAME;
 
 use super::*;
 use crate::compare::{ComparisonScope, ZnodeDifference, compare_trees};
-use crate::testing::create_data_dir;
-use crate::testing::records::{
+use crate::records::testing::{
     build_tree_after, encode_log_file, make_create_txn, make_logged_create_txn, make_record,
     sample_history, write_fuzzy_snapshot,
 };
+use crate::testing::create_data_dir;
 
 fn load(dir: &Path, target_zxid: i64) -> Result<RebuiltState, RestoreError> {
     RebuiltState::load(&DataDirListing::open(dir, None).unwrap(), Zxid(target_zxid))

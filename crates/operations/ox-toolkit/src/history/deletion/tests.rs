@@ -3,7 +3,7 @@ use std::ops::Range;
 use ox_proto::{CloseSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, MultiTxn};
 
 use super::*;
-use crate::testing::records::{encode_log_file, make_create_txn, make_record, make_set_data_txn};
+use crate::records::testing::{encode_log_file, make_create_txn, make_record, make_set_data_txn};
 
 /// Parses `-PATH` as a deletion, `+PATH` as a creation, `*PATH` as an ephemeral creation and `=PATH`
 /// as an overwrite.

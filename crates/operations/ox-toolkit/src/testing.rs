@@ -1,7 +1,5 @@
 //! Log and data directory fixtures shared by the tests.
 
-pub(crate) mod records;
-
 use std::fs;
 
 use ox_proto::{Acl, CreateTxn, DeleteTxn, SessionId, Txn, TxnHeader, TxnRecord, Zxid};
