@@ -27,7 +27,7 @@ use discovery::DiscoveredEnsemble;
 pub(crate) use discovery::NamedServer;
 pub(crate) use file_settings::FileSettings;
 pub(crate) use member::ReportedState;
-pub(crate) use transport::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
+pub(crate) use transport::{LargeZnode, Network};
 
 /// Checks the ensemble that `servers` belong to. The membership is read from any server that
 /// reveals it, falling back to `configured_members`, the `server.N` entries of a `zoo.cfg`. `now_ms` is Unix time in

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::thread;
 
+use ox_admin::cluster::{MemberDiagnostics, MemberStatus};
 use ox_command::srvr::Mode;
 use ox_command::survey::client_address;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 
 use super::file_settings::FileSettings;
 use super::member::{QueriedMember, ReportedState};
-use super::transport::{MemberReports, MemberView, Network};
+use super::transport::Network;
 
 /// A server that the user has named by its address or its `zoo.cfg`.
 #[derive(Clone, Debug)]
@@ -40,8 +41,8 @@ pub(super) struct DiscoveredEnsemble {
     /// The newest membership configuration that any member reports, falling back to the one in the
     /// configuration file. `None` for standalone servers.
     pub(super) config: Option<EnsembleConfig>,
-    /// What an Oxkeeper member has learned over the election ports.
-    pub(super) views: BTreeMap<ServerId, MemberView>,
+    /// The members whose role an Oxkeeper member has learned over the election ports.
+    pub(super) views: BTreeMap<ServerId, MemberStatus>,
 }
 
 impl DiscoveredEnsemble {
@@ -61,10 +62,12 @@ impl DiscoveredEnsemble {
                 && member.mode() != Some(Mode::Standalone)
                 && member.id.is_none_or(|id| !views.contains_key(&id))
                 && let Ok(view) = network.fetch_view(&member.at)
+                && let Some((id, config)) = view.reported_by.zip(view.parsed_config())
             {
-                member.id = Some(view.reported_by);
-                member.config.get_or_insert(view.config);
-                views.extend(view.members);
+                member.id = Some(ServerId(id));
+                member.config.get_or_insert(config);
+                let known = view.members.into_iter().filter(|peer| peer.role.is_some());
+                views.extend(known.filter_map(|peer| Some((ServerId(peer.id?), peer))));
             }
         }
         let mut ensemble = Self {
@@ -93,9 +96,9 @@ impl DiscoveredEnsemble {
             let fault = member
                 .id
                 .and_then(|id| ensemble.views.get(&id)?.data_fault.clone());
-            member.data = fault.map(|(state, reason)| ReportedState {
-                state,
-                reason,
+            member.data = fault.map(|fault| ReportedState {
+                state: fault.state,
+                reason: fault.reason,
                 cluster: "unknown".to_owned(),
             });
         }
@@ -148,7 +151,7 @@ impl DiscoveredEnsemble {
             let reported = self
                 .views
                 .get(id)
-                .and_then(|view| view.client_address.clone());
+                .and_then(|view| Endpoint::parse(view.address.as_deref()?));
             let at = reported.filter(|_| is_guess).unwrap_or(at);
             // Members may share a host, or each have the same loopback address.
             if !self
@@ -188,7 +191,7 @@ impl DiscoveredEnsemble {
                 continue;
             }
             for reports in network.fetch_reports(&server.at).unwrap_or_default() {
-                match reports.id {
+                match reports.id.map(ServerId) {
                     Some(id) => self.add_reports(id, reports),
                     None => self.members[index].add_reports(reports),
                 }
@@ -196,7 +199,7 @@ impl DiscoveredEnsemble {
         }
     }
 
-    fn add_reports(&mut self, id: ServerId, reports: MemberReports) {
+    fn add_reports(&mut self, id: ServerId, reports: MemberDiagnostics) {
         if self.member(id).is_none() {
             let line = self
                 .config

@@ -67,8 +67,9 @@ impl FileSettings {
     /// Returns the membership entries that differ from those that `member` read at startup.
     pub(super) fn differing_members(&self, member: &QueriedMember) -> Option<Vec<String>> {
         let running = member.reports.as_ref()?.static_members.as_ref()?;
+        let running = EnsembleConfig::parse(running).ok()?;
         // The running members have been through the same conversion.
         let configured = EnsembleConfig::parse(&self.members.as_ref()?.to_string()).ok()?;
-        Some(list_differing_entries(running, &configured))
+        Some(list_differing_entries(&running, &configured))
     }
 }

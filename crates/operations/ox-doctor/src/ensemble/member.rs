@@ -7,11 +7,12 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::str::FromStr;
 
+use ox_admin::cluster::MemberDiagnostics;
 use ox_command::srvr::{Mode, SrvrResponse};
 use ox_command::survey::{conf_value, membership_in_conf, parse_digests, parse_membership};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
 
-use super::transport::{MemberReports, Network};
+use super::transport::Network;
 use crate::id::Id;
 
 /// The connection count above which the expensive `cons` command is not sent to a server.
@@ -86,7 +87,7 @@ pub(super) struct QueriedMember {
     /// The membership that this server reports.
     pub(super) config: Option<EnsembleConfig>,
     /// What the server has revealed to the holder of a token or a superuser.
-    pub(super) reports: Option<MemberReports>,
+    pub(super) reports: Option<MemberDiagnostics>,
 }
 
 /// The response to a four-letter word, or the reason why there is none.
@@ -209,7 +210,7 @@ impl QueriedMember {
     }
 
     /// Completes the missing responses from `reports`.
-    pub(super) fn add_reports(&mut self, mut reports: MemberReports) {
+    pub(super) fn add_reports(&mut self, mut reports: MemberDiagnostics) {
         for (word, response) in [
             ("conf", &mut self.conf),
             ("mntr", &mut self.mntr),

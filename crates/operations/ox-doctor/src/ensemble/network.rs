@@ -115,7 +115,7 @@ fn is_behind_firewall(
         return false;
     };
     let seems_healthy = match (ensemble.views.get(&id), config.members.get(&id)) {
-        (Some(view), _) => view.has_leader,
+        (Some(view), _) => view.is_serving(),
         // If the leader has responded, its count of followers decides instead.
         (None, Some(entry)) if ensemble.voters_in_sync() == 0 => {
             let mut addresses = entry.addresses.iter();

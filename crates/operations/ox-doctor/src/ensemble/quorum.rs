@@ -35,7 +35,7 @@ impl Voters {
             let report = match (ensemble.member(id), ensemble.views.get(&id)) {
                 (Some(member), _) if member.has_leader() => MemberReport::HasLeader,
                 (Some(member), _) if member.is_leaderless() => MemberReport::NoLeader,
-                (_, Some(view)) if view.has_leader => MemberReport::HasLeader,
+                (_, Some(view)) if view.is_serving() => MemberReport::HasLeader,
                 (_, Some(_)) => MemberReport::NoLeader,
                 _ => MemberReport::Missing,
             };
@@ -53,7 +53,7 @@ impl Voters {
             if ensemble
                 .views
                 .get(&id)
-                .is_some_and(|view| view.is_uninitialized)
+                .is_some_and(|view| view.uninitialized)
             {
                 voters.uninitialized.push(id);
             }

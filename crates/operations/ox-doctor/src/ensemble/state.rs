@@ -1,5 +1,7 @@
 //! Reports members that are fenced or recovering, or that run standalone.
 
+use ox_proto::Zxid;
+
 use super::discovery::DiscoveredEnsemble;
 use super::member::QueriedMember;
 use crate::finding::{Cause, Finding};
@@ -45,7 +47,7 @@ pub(super) fn check_standalone_members(
         let last_replicated = member
             .reports
             .as_ref()
-            .and_then(|reports| reports.last_replicated_zxid);
+            .and_then(|reports| reports.last_replicated_zxid.map(Zxid));
         let found = if let Some(id) = member.id.filter(|id| ensemble.runs_standalone(*id)) {
             let text = format!(
                 "server.{} is a member of the ensemble, but runs standalone",

@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
-use ox_proto::{Endpoint, ServerId};
+use ox_admin::cluster::{ClusterStatus, MemberDiagnostics};
+use ox_proto::Endpoint;
 use ox_tls::CertificateInfo;
 
 use super::*;
@@ -19,7 +20,7 @@ const BLOCKED_BY_DEFAULT: [&str; 4] = ["conf", "mntr", "cons", "hash"];
 struct FakeNetwork {
     responses: BTreeMap<(u16, &'static str), String>,
     closed: Vec<u16>,
-    reports: Vec<MemberReports>,
+    reports: Vec<MemberDiagnostics>,
 }
 
 impl FakeNetwork {
@@ -66,9 +67,9 @@ impl FakeNetwork {
     /// Turns the members into Oxkeeper servers that provide their reports, but block these words.
     fn with_reports_instead_of(mut self, words: &[&str]) -> Self {
         for id in 1..=3_u16 {
-            let mut reports = MemberReports {
-                id: Some(ServerId(id.into())),
-                ..MemberReports::default()
+            let mut reports = MemberDiagnostics {
+                id: Some(id.into()),
+                ..MemberDiagnostics::default()
             };
             for ((_, word), text) in self.responses.range_mut((10 + id, "")..(11 + id, "")) {
                 reports.responses.insert((*word).to_owned(), text.clone());
@@ -141,12 +142,17 @@ impl Network for FakeNetwork {
         Ok(SERVER_LINES.into())
     }
 
-    fn fetch_view(&self, _: &Endpoint) -> io::Result<EnsembleView> {
+    fn fetch_view(&self, _: &Endpoint) -> io::Result<ClusterStatus> {
         Err(ErrorKind::Unsupported.into())
     }
 
-    fn fetch_reports(&self, _: &Endpoint) -> io::Result<Vec<MemberReports>> {
-        Ok(self.reports.clone())
+    fn fetch_reports(&self, _: &Endpoint) -> io::Result<Vec<MemberDiagnostics>> {
+        let copy = |reports: &MemberDiagnostics| MemberDiagnostics {
+            responses: reports.responses.clone(),
+            static_members: reports.static_members.clone(),
+            ..*reports
+        };
+        Ok(self.reports.iter().map(copy).collect())
     }
 
     fn find_large_znodes(&self, _: &Endpoint) -> io::Result<Vec<LargeZnode>> {

@@ -1,10 +1,10 @@
 //! The interface through which the checks reach the servers.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
-use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
+use ox_admin::cluster::{ClusterStatus, MemberDiagnostics};
+use ox_proto::Endpoint;
 use ox_tls::CertificateInfo;
 
 /// The network operations that the checks use. Each call opens at most one connection and times out
@@ -26,14 +26,14 @@ pub(crate) trait Network: Sync {
     ///
     /// # Errors
     /// Fails if the server is not an Oxkeeper member, or denies access.
-    fn fetch_view(&self, server: &Endpoint) -> io::Result<EnsembleView>;
+    fn fetch_view(&self, server: &Endpoint) -> io::Result<ClusterStatus>;
 
     /// Asks an Oxkeeper server for the reports of all members, which no whitelist restricts.
     ///
     /// # Errors
-    /// Fails if the server is too old, or if the caller has neither its token nor a superuser's
+    /// Fails if the caller has neither its token nor a superuser's
     /// credentials.
-    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberReports>>;
+    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberDiagnostics>>;
 
     /// Opens a session and searches a bounded part of the tree for znodes with large data or many
     /// children.
@@ -69,37 +69,4 @@ pub(crate) struct LargeZnode {
     pub children: usize,
     /// The serialized size of the child list, or `None` if it has too many entries to be read.
     pub child_list_bytes: Option<usize>,
-}
-
-/// An ensemble according to one Oxkeeper member.
-#[derive(Clone, Debug)]
-pub(crate) struct EnsembleView {
-    pub reported_by: ServerId,
-    pub config: EnsembleConfig,
-    /// The members whose role it knows, including itself.
-    pub members: BTreeMap<ServerId, MemberView>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct MemberView {
-    pub client_address: Option<Endpoint>,
-    pub has_leader: bool,
-    /// Whether it has no vote because it is empty and `db.autocreate` is false.
-    pub is_uninitialized: bool,
-    /// The data state and its reason, if the member is known to be fenced or recovering.
-    pub data_fault: Option<(String, String)>,
-}
-
-/// What an Oxkeeper server reveals to a privileged caller.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct MemberReports {
-    /// The server ID, or `None` for a standalone server.
-    pub id: Option<ServerId>,
-    /// The responses to four-letter words, by word.
-    pub responses: BTreeMap<String, String>,
-    pub jute_max_buffer: Option<usize>,
-    /// The members that the server read at startup, unless reconfiguration can change them.
-    pub static_members: Option<EnsembleConfig>,
-    /// The last zxid from its ensemble, if the server is a former member that runs standalone.
-    pub last_replicated_zxid: Option<Zxid>,
 }

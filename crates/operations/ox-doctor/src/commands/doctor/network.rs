@@ -11,21 +11,19 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ox_admin::cluster::{
-    AdminToken, ClusterStatus, Command, MemberDiagnostics, MemberStatus, Response,
-};
+use ox_admin::cluster::{AdminToken, ClusterStatus, Command, MemberDiagnostics, Response};
 use ox_client::{Client, ConnectOptions, Servers};
 use ox_cluster::target::Target;
-use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
+use ox_command::access::{ClientOptions, ClientSecurity};
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream, with_time_limit};
 use ox_command::session::block_on;
 use ox_command::survey::{fetch_own_config, probe_port};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 use ox_net::AddressFamilies;
-use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
+use ox_proto::Endpoint;
 use ox_tls::CertificateInfo;
 
-use crate::ensemble::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
+use crate::ensemble::{LargeZnode, Network};
 
 /// The timeout for one request, including name resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -51,22 +49,22 @@ pub(super) struct TcpNetwork {
 impl TcpNetwork {
     pub(super) fn new(options: &ClientOptions) -> Result<Self, String> {
         let sources = ClientSources::from_process(Vec::new());
-        Ok(Self {
-            words: options.load(&sources, ConnectionPurpose::FourLetterWord)?,
-            session: options.load(&sources, ConnectionPurpose::Session)?,
-            digests: options.read_digests()?,
-            tokens: BTreeMap::new(),
-            addresses: Mutex::default(),
-            silent_ports: Mutex::default(),
-            tls_ports: Mutex::default(),
-        })
+        Ok(Self::with_settings(
+            options.load(&sources, ConnectionPurpose::FourLetterWord)?,
+            options.load(&sources, ConnectionPurpose::Session)?,
+            options.read_digests()?,
+        ))
     }
 
-    pub(super) fn for_target(target: ServerTarget) -> Self {
+    pub(super) fn with_settings(
+        words: ClientConfig,
+        session: ClientConfig,
+        digests: Vec<Bytes>,
+    ) -> Self {
         Self {
-            words: target.words,
-            session: target.session,
-            digests: target.digests,
+            words,
+            session,
+            digests,
             tokens: BTreeMap::new(),
             addresses: Mutex::default(),
             silent_ports: Mutex::default(),
@@ -170,43 +168,19 @@ impl Network for TcpNetwork {
         })
     }
 
-    fn fetch_view(&self, server: &Endpoint) -> io::Result<EnsembleView> {
-        let status: ClusterStatus = self.execute(server, &Command::Status)?;
-        let to_view = |member: &MemberStatus| {
+    fn fetch_view(&self, server: &Endpoint) -> io::Result<ClusterStatus> {
+        let mut status: ClusterStatus = self.execute(server, &Command::Status)?;
+        if self.words.tls.is_some() {
             // A member reports its plaintext port if it has one.
-            let address = member
-                .address
-                .as_deref()
-                .filter(|_| self.words.tls.is_none());
-            let view = MemberView {
-                client_address: address.and_then(Endpoint::parse),
-                has_leader: member.is_serving(),
-                is_uninitialized: member.is_uninitialized(),
-                data_fault: member.data_fault().map(|fault| (fault.state, fault.reason)),
-            };
-            member.role.and(member.id).map(|id| (ServerId(id), view))
-        };
-        let membership = status.reported_by.zip(status.parsed_config());
-        let (id, config) = membership.ok_or(ErrorKind::NotFound)?;
-        Ok(EnsembleView {
-            reported_by: ServerId(id),
-            config,
-            members: status.members.iter().filter_map(to_view).collect(),
-        })
+            for member in &mut status.members {
+                member.address = None;
+            }
+        }
+        Ok(status)
     }
 
-    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberReports>> {
-        let members: Vec<MemberDiagnostics> = self.execute(server, &Command::Diagnostics)?;
-        let to_reports = |member: MemberDiagnostics| MemberReports {
-            id: member.id.map(ServerId),
-            responses: member.responses,
-            jute_max_buffer: member.jute_max_buffer,
-            static_members: member
-                .static_members
-                .and_then(|text| EnsembleConfig::parse(&text).ok()),
-            last_replicated_zxid: member.last_replicated_zxid.map(Zxid),
-        };
-        Ok(members.into_iter().map(to_reports).collect())
+    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberDiagnostics>> {
+        self.execute(server, &Command::Diagnostics)
     }
 
     fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>> {

@@ -47,7 +47,7 @@ pub(super) fn check_servers(
         ([], []) => return Ok(report),
         ([], [(path, ..), ..]) => match ServerTarget::from_config(&path.to_string_lossy(), options)
         {
-            Ok(target) => TcpNetwork::for_target(target),
+            Ok(target) => TcpNetwork::with_settings(target.words, target.session, target.digests),
             Err(why) => {
                 report.notes.push(describe_skipped(path, &why));
                 return Ok(report);
