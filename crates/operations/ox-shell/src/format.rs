@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use jiff::tz::TimeZone;
 use ox_proto::{Acl, Stat};
+use ox_toolkit::acl::{PERMISSION_LETTERS, format_permissions};
 use ox_toolkit::java::format_java_date;
 
 /// Formats a stat with one field per line.
@@ -45,23 +46,6 @@ pub(crate) fn format_acl(entries: &[Acl]) -> String {
         })
         .collect::<Vec<_>>()
         .join("\n")
-}
-
-/// The permission letters, in the order in which zkCli prints them.
-const PERMISSION_LETTERS: [(char, i32); 5] = [
-    ('c', Acl::CREATE),
-    ('d', Acl::DELETE),
-    ('r', Acl::READ),
-    ('w', Acl::WRITE),
-    ('a', Acl::ADMIN),
-];
-
-fn format_permissions(perms: i32) -> String {
-    PERMISSION_LETTERS
-        .iter()
-        .filter(|(_, bit)| perms & bit != 0)
-        .map(|(letter, _)| letter)
-        .collect()
 }
 
 /// Returns the permission bit for a letter.
