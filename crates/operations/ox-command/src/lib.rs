@@ -1,5 +1,7 @@
-//! The targets, sessions and output that the commands of the `oxkeeper` binary share. Not part of
-//! the stable API.
+//! What the commands of the `oxkeeper` binary share: targets, connections, the survey of the members,
+//! the tree walker and output. Not part of the stable API.
+//!
+//! Invariant: this crate depends on no tool, and not on the server.
 
 pub mod access;
 pub mod chroot;

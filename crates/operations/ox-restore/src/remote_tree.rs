@@ -1,4 +1,4 @@
-//! Reads and updates a subtree of a running ensemble.
+//! Reads a subtree of a running ensemble.
 
 mod omissions;
 mod walk;

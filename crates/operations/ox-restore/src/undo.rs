@@ -1,4 +1,4 @@
-//! Plans the inversion of selected transactions in a running ensemble.
+//! Inverts selected transactions in a running ensemble.
 //!
 //! [`UndoGoals`] derives from the logs the state to which each znode returns, and [`UndoPlan`]
 //! compares that with the live znodes. Invariant: a conflict in the logs is permanent. A later run

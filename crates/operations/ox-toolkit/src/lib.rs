@@ -1,4 +1,4 @@
-//! Offline tools for ZooKeeper data directories: inspection, backup, restore and export. Corrupt
+//! Reads and inspects ZooKeeper data directories, for its own commands and for the other tools. Corrupt
 //! files are read as far as possible.
 //!
 //! Invariant: existing data files are never modified. Logs and snapshots are streamed, and a tree
