@@ -3,9 +3,7 @@
 //! Clients write throughout. The tree in the backup must have the digest that the source logged for
 //! that transaction, and three new servers must start from it.
 
-#[path = "backup/scheduled.rs"]
 mod scheduled;
-#[path = "backup/streams.rs"]
 mod streams;
 
 use std::fs;
@@ -363,7 +361,7 @@ fn unrestored_member_is_fenced() -> Result<(), SkipReason> {
     ensemble.wait_for_log(3, "holds the data of another ensemble");
     assert_eq!(ensemble.query_role(3), None);
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
-    crate::console::cluster_commands::wait_for_run(&["events", &config], 0, |run| {
+    crate::ensembles::console::cluster_commands::wait_for_run(&["events", &config], 0, |run| {
         run.stdout.contains("data is fenced (")
     });
     Ok(())

@@ -1,8 +1,6 @@
 //! Tests `oxkeeper copy`, which reads a server over the client protocol into a new data directory.
 
-#[path = "copy/completeness.rs"]
 mod completeness;
-#[path = "copy/mock_keeper.rs"]
 mod mock_keeper;
 
 use std::io::{self, Read as _, Write as _};
@@ -19,7 +17,7 @@ use compat_tests::test_cases;
 use compat_tests::tree;
 use compat_tests::wire::{AclEntry, Client, JuteWriter, OPEN_ACL, op};
 
-use crate::export::expect_success;
+use crate::disks::export::expect_success;
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 

@@ -1,8 +1,6 @@
 //! Tests `oxkeeper export` and `oxkeeper import`, which convert between a subtree and a text file.
 
-#[path = "export/counter_limits.rs"]
 mod counter_limits;
-#[path = "export/inputs.rs"]
 mod inputs;
 
 use std::fs;

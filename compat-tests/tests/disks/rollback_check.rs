@@ -18,7 +18,7 @@ use compat_tests::txnlog::{files_by_zxid, files_with_prefix};
 use compat_tests::wire::{Client, create_request_body, op};
 use rustix::process::Signal;
 
-use crate::startup::tear_newest_log;
+use crate::disks::startup::tear_newest_log;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![

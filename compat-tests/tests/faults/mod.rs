@@ -7,6 +7,7 @@
 mod broken_disk;
 mod calibration;
 mod calls;
+pub(crate) mod degraded;
 mod flood;
 mod full_disk;
 mod leases;

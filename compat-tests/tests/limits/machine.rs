@@ -3,7 +3,6 @@
 //!
 //! Source: HotSpot's `MaxFDLimit`, `InetAddress`, `QuorumCnxManager`, `Leader.createServerSocket`.
 
-#[path = "machine/moved_members.rs"]
 mod moved_members;
 
 use std::net::{Ipv6Addr, SocketAddr};

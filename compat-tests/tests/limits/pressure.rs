@@ -26,7 +26,7 @@ use compat_tests::wire::{
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::throttles::fetch_metric;
+use crate::limits::throttles::fetch_metric;
 
 /// The available memory of the server.
 const AVAILABLE_MEMORY_MIB: u64 = 512;

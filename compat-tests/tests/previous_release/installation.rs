@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::outcome::Outcome;
 use super::tables::{Row, Situation};
-use crate::console::cluster_commands::{connect, plan};
+use crate::ensembles::console::cluster_commands::{connect, plan};
 
 const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
 

@@ -10,7 +10,7 @@ use compat_tests::wire::{
     create_request_body, encode_request, op,
 };
 
-use crate::bad_input::{
+use super::{
     assert_closes_silently, assert_session_closes_silently, default_settings, start_server,
 };
 

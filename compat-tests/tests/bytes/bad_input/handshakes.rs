@@ -6,7 +6,7 @@ use compat_tests::wire::{
     create_request_body, encode_request, op,
 };
 
-use crate::bad_input::{assert_closes_silently, default_settings, start_server};
+use super::{assert_closes_silently, default_settings, start_server};
 
 pub(crate) fn invalid_handshake_closes_the_connection_silently() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;

@@ -3,7 +3,7 @@
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, ReceiveResult, WAIT_TIMEOUT, encode_request, op};
 
-use crate::bad_input::{assert_session_closes_silently, default_settings, start_server};
+use super::{assert_session_closes_silently, default_settings, start_server};
 
 pub(crate) fn auth_packets() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;

@@ -4,7 +4,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteWriter, encode_request, op, set_acl_body, set_data_body};
 
-use crate::bad_input::{build_single_op_multi_body, default_settings, start_server};
+use super::{build_single_op_multi_body, default_settings, start_server};
 
 /// Returns a sample of every record type, with its opcode.
 fn sample_records() -> Vec<(&'static str, i32, JuteWriter)> {

@@ -7,7 +7,7 @@ use compat_tests::wire::{
     op, set_acl_body,
 };
 
-use crate::bad_input::{build_single_op_multi_body, default_settings, start_server};
+use super::{build_single_op_multi_body, default_settings, start_server};
 
 /// Sends a request in a session. Asserts the error code, an empty body, and whether the connection
 /// is closed.

@@ -9,8 +9,8 @@ use compat_tests::apache::ApacheVersion;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::print_line;
 
-use crate::exchanges::CapturedExchange;
-use crate::exchanges::reply::ExpectedResponse;
+use super::CapturedExchange;
+use super::reply::ExpectedResponse;
 
 /// A request-response exchange in which the server intentionally differs from the traffic captured
 /// from Apache ZooKeeper.

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use compat_tests::programs::assert_succeeds;
 
-use crate::apps::run::ScenarioRun;
+use super::run::ScenarioRun;
 
 pub(crate) fn start_bookkeeper(run: &mut ScenarioRun) {
     let processes = &mut run.processes;

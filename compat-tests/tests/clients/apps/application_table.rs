@@ -4,8 +4,8 @@
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
-use crate::apps::run::ScenarioRun;
-use crate::apps::{app_startup, elector, faults, kraft, repairs, rolling_migration, secured_apps};
+use super::run::ScenarioRun;
+use super::{app_startup, elector, faults, kraft, repairs, rolling_migration, secured_apps};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     new_scenario(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use compat_tests::programs::ClientProgram;
 use rustix::process::Signal;
 
-use crate::apps::processes::ProcessManager;
+use super::processes::ProcessManager;
 
 /// The maximum time to wait for an application to respond or to reach an expected state.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(150);

@@ -10,9 +10,9 @@ use compat_tests::programs::{ClientProgram, driver_source_path};
 use compat_tests::suite::SkipReason;
 use rustix::process::Signal;
 
-use crate::apps::processes::ProcessManager;
-use crate::apps::run::ScenarioRun;
-use crate::apps::servers::{self, SESSION_TIMEOUT_MS, creation_zxid, read_znode_data};
+use super::processes::ProcessManager;
+use super::run::ScenarioRun;
+use super::servers::{self, SESSION_TIMEOUT_MS, creation_zxid, read_znode_data};
 
 const ELECTION_PARENT_PATH: &str = "/hadoop-ha/cluster";
 const LOCK_PATH: &str = "/hadoop-ha/cluster/ActiveStandbyElectorLock";

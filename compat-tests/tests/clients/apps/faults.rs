@@ -7,8 +7,8 @@ use compat_tests::ensemble::HostNamespace;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
-use crate::apps::run::ScenarioRun;
-use crate::apps::servers;
+use super::run::ScenarioRun;
+use super::servers;
 
 pub(crate) fn run_standard_faults(run: &mut ScenarioRun) -> Result<(), SkipReason> {
     run_faults_with_extra_steps(run, |_| {})

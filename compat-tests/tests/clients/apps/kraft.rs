@@ -3,9 +3,9 @@
 use compat_tests::suite::SkipReason;
 use serde_json::Value;
 
-use crate::apps::app_startup::{KAFKA_BROKERS, ZOOKEEPER_CONNECT_SETTING, kafka_command_line};
-use crate::apps::run::ScenarioRun;
-use crate::apps::servers::{self, read_znode_data, with_client};
+use super::app_startup::{KAFKA_BROKERS, ZOOKEEPER_CONNECT_SETTING, kafka_command_line};
+use super::run::ScenarioRun;
+use super::servers::{self, read_znode_data, with_client};
 
 const QUORUM_SETTINGS: &str = "controller.quorum.voters=3000@127.0.0.1:{{port:controller}} \
                       controller.listener.names=CONTROLLER";

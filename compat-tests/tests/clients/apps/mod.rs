@@ -21,8 +21,8 @@ mod steps;
 
 use compat_tests::suite::{self, SkipReason, TestCase};
 
-use crate::apps::application_table::{SCENARIOS, Scenario};
-use crate::apps::run::ScenarioRun;
+use crate::clients::apps::application_table::{SCENARIOS, Scenario};
+use crate::clients::apps::run::ScenarioRun;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let Ok(expected) = std::env::var("OX_APPS") else {

@@ -21,7 +21,7 @@ use compat_tests::programs::{assert_succeeds, driver_source_path};
 use compat_tests::suite::SkipReason;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::apps::application_table::Application;
+use super::application_table::Application;
 
 struct JavaProcess {
     child: Child,

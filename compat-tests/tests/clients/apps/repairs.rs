@@ -12,8 +12,8 @@ use compat_tests::programs::{assert_succeeds, run_oxkeeper};
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::apps::run::ScenarioRun;
-use crate::apps::servers::creation_zxid;
+use super::run::ScenarioRun;
+use super::servers::creation_zxid;
 
 const BROKERS: [&str; 2] = ["broker-1", "broker-2"];
 const SOLR_NODES: [&str; 2] = ["node-1", "node-2"];

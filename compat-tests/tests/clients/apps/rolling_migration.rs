@@ -6,7 +6,7 @@ use std::time::Duration;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
-use crate::apps::run::ScenarioRun;
+use super::run::ScenarioRun;
 
 pub(crate) fn migrate_to_oxkeeper_and_back(run: &mut ScenarioRun) -> Result<(), SkipReason> {
     run.start_application()?;

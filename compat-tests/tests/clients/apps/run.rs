@@ -9,12 +9,12 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use tempfile::TempDir;
 
-use crate::apps::application_table::{Application, Scenario};
-use crate::apps::driver::{ApplicationDriver, POLL_INTERVAL, WAIT_TIMEOUT};
-use crate::apps::namespace_setup;
-use crate::apps::processes::ProcessManager;
-use crate::apps::servers::{self, SESSION_TIMEOUT_MS, SessionIds};
-use crate::apps::steps::StepReporter;
+use super::application_table::{Application, Scenario};
+use super::driver::{ApplicationDriver, POLL_INTERVAL, WAIT_TIMEOUT};
+use super::namespace_setup;
+use super::processes::ProcessManager;
+use super::servers::{self, SESSION_TIMEOUT_MS, SessionIds};
+use super::steps::StepReporter;
 
 pub(crate) struct ScenarioRun {
     pub(crate) application: &'static Application,

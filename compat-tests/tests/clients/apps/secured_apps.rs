@@ -8,11 +8,11 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{self, JuteReader, JuteWriter, op};
 
-use crate::apps::faults;
-use crate::apps::run::ScenarioRun;
-use crate::apps::servers::with_client;
-use crate::kerberos::kdc::{Kdc, SERVICE_PRINCIPAL};
-use crate::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
+use super::faults;
+use super::run::ScenarioRun;
+use super::servers::with_client;
+use crate::security::kerberos::kdc::{Kdc, SERVICE_PRINCIPAL};
+use crate::security::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 
 const NO_AUTH: i32 = -102;
 const ALL_PERMISSIONS: i32 = 31;

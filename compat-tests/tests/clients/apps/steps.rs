@@ -9,7 +9,7 @@ use compat_tests::comparison::results_dir;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::print_line;
 
-use crate::apps::application_table::{ResultTable, Scenario};
+use super::application_table::{ResultTable, Scenario};
 
 pub(crate) struct StepReporter {
     row: &'static Scenario,

@@ -11,7 +11,7 @@ use compat_tests::programs::{ClientProgram, command_with_timeout, driver_source_
 use compat_tests::suite::SkipReason;
 use serde::Deserialize;
 
-use crate::clickhouse::Protocol;
+use super::Protocol;
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(300);

@@ -8,7 +8,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
 use compat_tests::wire::Client;
 
-use crate::clickhouse::EXTENSIONS_KEY;
+use super::EXTENSIONS_KEY;
 
 const WHITELIST_KEY: &str = "4lw.commands.whitelist";
 

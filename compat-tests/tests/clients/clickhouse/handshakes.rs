@@ -13,7 +13,7 @@ use compat_tests::wire::{
 use ox_clickhouse_codec::compress_block;
 use rand::RngExt as _;
 
-use crate::clickhouse::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, Protocol, XID_64};
+use super::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, Protocol, XID_64};
 
 const BLOCK_HEADER_BYTES: usize = 25;
 const MAX_BLOCK_BYTES: usize = 1 << 20;

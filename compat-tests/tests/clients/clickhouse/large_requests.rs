@@ -11,8 +11,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{JuteWriter, create_request_body, op};
 
-use crate::clickhouse::handshakes::{ExtendedClient, get_data};
-use crate::clickhouse::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, XID_64};
+use super::handshakes::{ExtendedClient, get_data};
+use super::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, XID_64};
 
 const BAD_ARGUMENTS: i32 = -8;
 const MULTI_HEADER_BYTES: usize = 9;

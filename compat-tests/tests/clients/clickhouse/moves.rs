@@ -6,11 +6,11 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 
-use crate::clickhouse::chdb::{ClickHouse, require_chdb, require_download};
-use crate::clickhouse::server::ClickHouseServer;
-use crate::clickhouse::workloads::create_map;
-use crate::clickhouse::{EXTENSIONS_KEY, STANDARD};
-use crate::export::expect_success;
+use super::chdb::{ClickHouse, require_chdb, require_download};
+use super::server::ClickHouseServer;
+use super::workloads::create_map;
+use super::{EXTENSIONS_KEY, STANDARD};
+use crate::disks::export::expect_success;
 
 fn setup(home: &Path, name: &str) -> ServerSetup {
     ServerSetup::new(ServerKind::Oxkeeper, &home.join(name))

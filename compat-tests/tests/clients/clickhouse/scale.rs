@@ -9,11 +9,11 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, create_request_body, op};
 
-use crate::clickhouse::chdb::{ClickHouse, require_chdb, require_full_suite};
-use crate::clickhouse::handshakes::get_data;
-use crate::clickhouse::large_requests::multi_body;
-use crate::clickhouse::workloads::create_map;
-use crate::clickhouse::{COMPRESSED_XID_64, EXTENSIONS_KEY, Protocol, STANDARD, s3};
+use super::chdb::{ClickHouse, require_chdb, require_full_suite};
+use super::handshakes::get_data;
+use super::large_requests::multi_body;
+use super::workloads::create_map;
+use super::{COMPRESSED_XID_64, EXTENSIONS_KEY, Protocol, STANDARD, s3};
 
 /// How long a background job of ClickHouse may make no progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);

@@ -11,7 +11,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{ClientProgram, command_with_timeout};
 use compat_tests::suite::SkipReason;
 
-use crate::clickhouse::chdb::require_download;
+use super::chdb::require_download;
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 

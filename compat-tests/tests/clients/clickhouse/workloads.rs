@@ -7,10 +7,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::Client;
 
-use crate::clickhouse::chdb::{ClickHouse, require_chdb};
-use crate::clickhouse::{
-    COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, PROTOCOLS, Protocol, STANDARD, XID_64,
-};
+use super::chdb::{ClickHouse, require_chdb};
+use super::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, PROTOCOLS, Protocol, STANDARD, XID_64};
 
 const LEADER_KILLS: u64 = 20;
 const ROWS_PER_KILL: u64 = 25;

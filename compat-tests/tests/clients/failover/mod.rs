@@ -18,8 +18,8 @@ use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
-use crate::failover::driver::{Driver, RoundResult};
-use crate::failover::report::{TABLE_HEADER, format_cells};
+use crate::clients::failover::driver::{Driver, RoundResult};
+use crate::clients::failover::report::{TABLE_HEADER, format_cells};
 
 /// Apache ZooKeeper needs `syncLimit` to detect a frozen leader, so that fault gets fewer rounds.
 const ROUNDS_PER_FREEZE: usize = 20;

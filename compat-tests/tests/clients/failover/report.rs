@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::failover::driver::RoundResult;
+use super::driver::RoundResult;
 
 pub(crate) const TABLE_HEADER: &str = "\
 | Server | Fault | Client | Rounds | Disconnects | SUSPENDED | Lost `LeaderLatch` | Stall (ms): median | p99 | Longest |

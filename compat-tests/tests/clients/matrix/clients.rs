@@ -13,7 +13,7 @@ use compat_tests::programs::{
 };
 use compat_tests::suite::SkipReason;
 
-use crate::matrix::driver_steps::CommandFactory;
+use super::driver_steps::CommandFactory;
 
 /// The timeout for a client's driver program to complete its test steps.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(240);

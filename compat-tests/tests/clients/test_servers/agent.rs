@@ -8,10 +8,8 @@ use compat_tests::cache;
 use compat_tests::programs::{assert_succeeds, compile_java_sources};
 use compat_tests::suite::SkipReason;
 
-use crate::test_servers::java::{artifact_path, configure_java_command, reserve_cluster_ports};
-use crate::test_servers::project::{
-    TestProject, library_source_path, run_and_capture_stdout, tools_dir,
-};
+use super::java::{artifact_path, configure_java_command, reserve_cluster_ports};
+use super::project::{TestProject, library_source_path, run_and_capture_stdout, tools_dir};
 
 /// Compiles the test programs, and returns Curator's class path.
 fn compile_scenarios(project: &TestProject) -> Result<String, SkipReason> {

@@ -9,8 +9,8 @@ use compat_tests::comparison::TestOutcome;
 use compat_tests::programs::{assert_succeeds, compile_java_sources, driver_source_path};
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::test_servers::java::{ClassPaths, run_junit};
-use crate::test_servers::project::TestProject;
+use super::java::{ClassPaths, run_junit};
+use super::project::TestProject;
 
 const CURATOR_TEST_GROUPS: [(&str, &[&str]); 2] = [
     (

@@ -11,12 +11,10 @@ use compat_tests::comparison::TestOutcome;
 use compat_tests::programs::{compile_java_sources, driver_source_path};
 use compat_tests::suite::SkipReason;
 
-use crate::test_servers::go::{go_project, run_go_shell};
-use crate::test_servers::java::{ClassPaths, count_tests, run_junit};
-use crate::test_servers::project::{
-    TestProject, library_source_path, run_and_capture_stdout, tools_dir,
-};
-use crate::test_servers::python::install_in_venv;
+use super::go::{go_project, run_go_shell};
+use super::java::{ClassPaths, count_tests, run_junit};
+use super::project::{TestProject, library_source_path, run_and_capture_stdout, tools_dir};
+use super::python::install_in_venv;
 
 const JAVA_IMPORTS: &str = "import static org.junit.jupiter.api.Assertions.*;
     import org.apache.curator.*; import org.apache.curator.framework.*;

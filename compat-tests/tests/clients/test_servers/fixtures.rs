@@ -9,10 +9,10 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{assert_succeeds, compile_java_sources, driver_source_path};
 use compat_tests::suite::SkipReason;
 
-use crate::test_servers::java::{
+use super::java::{
     ClassPaths, LIGHT_JVM, artifact_path, configure_java_command, count_tests, run_junit,
 };
-use crate::test_servers::project::{TestProject, library_source_path, tools_dir};
+use super::project::{TestProject, library_source_path, tools_dir};
 
 const STARTED: &str = "oxkeeper: started Oxkeeper instead of Apache ZooKeeper";
 

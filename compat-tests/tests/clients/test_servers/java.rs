@@ -9,7 +9,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{assert_succeeds, compile_java_sources, driver_source_path};
 use compat_tests::suite::SkipReason;
 
-use crate::test_servers::project::{
+use super::project::{
     PACKAGE_VERSION, TestProject, library_source_path, read_docs_example, run_and_capture_stdout,
 };
 

@@ -6,7 +6,7 @@ use compat_tests::cache;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::suite::SkipReason;
 
-use crate::test_servers::project::{
+use super::project::{
     PACKAGE_VERSION, TestProject, library_source_path, read_docs_example, run_and_capture_stdout,
     tools_dir,
 };

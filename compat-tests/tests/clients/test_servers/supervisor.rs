@@ -13,7 +13,7 @@ use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::Client;
 use ox_launch::{WAIT_TIMEOUT, send_four_letter_word};
 
-use crate::test_servers::project::TestProject;
+use super::project::TestProject;
 
 struct SupervisorProcess {
     process: Child,

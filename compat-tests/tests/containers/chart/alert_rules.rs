@@ -7,7 +7,7 @@ use compat_tests::cache;
 use compat_tests::suite::SkipReason;
 use serde_json::{Value, json};
 
-use crate::chart::helm::HelmRelease;
+use super::helm::HelmRelease;
 
 /// Series with one sample a minute, for half an hour. A pod without an address has no series.
 const PRESENT: &str = "1+0x30";

@@ -10,8 +10,8 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 use serde_json::{Value, json};
 
-use crate::chart::helm::{self, HelmRelease, expect_str, find_by_name, iter_array};
-use crate::chart::rendered_manifests::values_with_all_features;
+use super::helm::{self, HelmRelease, expect_str, find_by_name, iter_array};
+use super::rendered_manifests::values_with_all_features;
 
 fn job_pod(release: &HelmRelease) -> &Value {
     &release.find_object("CronJob", "zk-zookeeper-backup")["spec"]["jobTemplate"]["spec"]["template"]

@@ -13,9 +13,9 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{self, op};
 use serde_json::{Value, json};
 
-use crate::chart::rendered_manifests::values_with_all_features;
-use crate::chart::stateful_set::StatefulSet;
-use crate::chart::writers::PodWriters;
+use super::rendered_manifests::values_with_all_features;
+use super::stateful_set::StatefulSet;
+use super::writers::PodWriters;
 
 const NO_AUTH: i32 = -102;
 

@@ -7,8 +7,8 @@ use compat_tests::containers::DROP_IN_IMAGE;
 use compat_tests::suite::SkipReason;
 use serde_json::{Value, json};
 
-use crate::chart::api_server;
-use crate::chart::helm::{self, HelmRelease, expect_str, find_by_name, iter_array};
+use super::api_server;
+use super::helm::{self, HelmRelease, expect_str, find_by_name, iter_array};
 
 /// Returns chart values for three members with metrics enabled, and with TLS and SASL on all
 /// connections.

@@ -13,7 +13,7 @@ use compat_tests::suite::SkipReason;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::chart::helm::{HelmRelease, expect_str, iter_array};
+use super::helm::{HelmRelease, expect_str, iter_array};
 
 pub(crate) struct StatefulSet {
     pub(crate) pods: BTreeMap<u64, Container>,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use compat_tests::suite::print_line;
 use compat_tests::wire::{self, Client, JuteWriter, op};
 
-use crate::chart::stateful_set::StatefulSet;
+use super::stateful_set::StatefulSet;
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 

@@ -9,7 +9,7 @@ use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 
-use crate::backup::expect_success;
+use super::expect_success;
 
 pub(crate) fn systemd_unit_keeps_verified_backups() -> Result<(), SkipReason> {
     let root = cache::repository_root();

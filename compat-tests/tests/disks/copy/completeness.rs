@@ -4,7 +4,7 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 
 use super::mock_keeper::{MockKeeper, Quirk};
-use crate::export::{expect_exit, expect_success};
+use crate::disks::export::{expect_exit, expect_success};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![

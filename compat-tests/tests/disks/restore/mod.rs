@@ -196,7 +196,7 @@ fn clients_reconnect_after_ensemble_restore() -> Result<(), SkipReason> {
     let (from, to) = (ensemble.data_dir(leader), restored.display().to_string());
     let from = from.display().to_string();
     expect_success(&["restore", &from, "--at", &then, "--to", &to]);
-    crate::export::expect_exit(&["export", &to, "/"], 0, &["\n/kept\n"]);
+    crate::disks::export::expect_exit(&["export", &to, "/"], 0, &["\n/kept\n"]);
     for sid in ensemble.server_ids() {
         let data = ensemble.data_dir(sid);
         fs::remove_dir_all(&data).expect("remove the directory");
@@ -432,12 +432,13 @@ fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
     let (_, proven) = refused.split_once("--at ").expect("another state is named");
     let proven = proven.split('.').next().expect("a zxid");
     expect_success(&["restore", &data, "--at", proven, "--to", &to]);
-    crate::export::expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
+    crate::disks::export::expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
 
     for (source, code) in [(&data, 3), (&to, 0)] {
         let file = format!("{to}{code}.tar");
-        crate::export::expect_exit(&["backup", source, &file], code, &[]);
-        let verified = crate::export::expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
+        crate::disks::export::expect_exit(&["backup", source, &file], code, &[]);
+        let verified =
+            crate::disks::export::expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
         assert_eq!(
             verified.contains("digest mismatch"),
             code == 3,

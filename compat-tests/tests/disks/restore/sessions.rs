@@ -13,7 +13,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, OPEN_ACL, op};
 use compat_tests::{cache, jvm};
 
-use crate::export::expect_exit;
+use crate::disks::export::expect_exit;
 
 /// No session times out during a test, on the server or in the client.
 const TIMEOUT_MS: i32 = 900_000;

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use compat_tests::ensemble::ServerId;
 
-use crate::runbooks::cluster::VOTER_IDS;
+use super::cluster::VOTER_IDS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperatorAction {

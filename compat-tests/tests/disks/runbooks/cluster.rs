@@ -15,7 +15,7 @@ use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
 use rustix::process::Signal;
 
-use crate::runbooks::files::{DataDirs, ZNODE_PATH_PREFIX, ZnodePaths};
+use super::files::{DataDirs, ZNODE_PATH_PREFIX, ZnodePaths};
 
 /// The server IDs of the initial voting members.
 pub(crate) const VOTER_IDS: [ServerId; 3] = [1, 2, 3];

@@ -14,9 +14,9 @@ use compat_tests::programs::{assert_succeeds, java_command};
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 
-use crate::runbooks::cluster::{RunbookCluster, VOTER_IDS};
-use crate::runbooks::files::{DataDirs, copy_dir, list_dir, remove_dir, remove_files};
-use crate::runbooks::verdict::{ExpectedRefusal, OxkeeperResult, RunbookProcedure};
+use super::cluster::{RunbookCluster, VOTER_IDS};
+use super::files::{DataDirs, copy_dir, list_dir, remove_dir, remove_files};
+use super::verdict::{ExpectedRefusal, OxkeeperResult, RunbookProcedure};
 
 type StepResult = Result<(), SkipReason>;
 

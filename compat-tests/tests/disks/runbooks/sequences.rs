@@ -14,9 +14,9 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 
-use crate::runbooks::actions::{ActionSequence, OperatorAction};
-use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster, ServedZnodes, VOTER_IDS};
-use crate::runbooks::files::{DataDirs, ZnodePaths};
+use super::actions::{ActionSequence, OperatorAction};
+use super::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster, ServedZnodes, VOTER_IDS};
+use super::files::{DataDirs, ZnodePaths};
 
 /// How long to wait for a member to either start serving or log that it refuses to serve. After
 /// this time it is treated as not serving.

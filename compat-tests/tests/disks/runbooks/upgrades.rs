@@ -16,9 +16,9 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op};
 
-use crate::runbooks::cluster::{RunbookCluster, VOTER_IDS};
-use crate::runbooks::files::{DataDirs, remove_dir};
-use crate::runbooks::verdict::assert_served_data;
+use super::cluster::{RunbookCluster, VOTER_IDS};
+use super::files::{DataDirs, remove_dir};
+use super::verdict::assert_served_data;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![

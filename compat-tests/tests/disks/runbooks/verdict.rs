@@ -11,8 +11,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 
-use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster};
-use crate::runbooks::procedures::PROCEDURES;
+use super::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster};
+use super::procedures::PROCEDURES;
 
 pub(crate) struct RunbookProcedure {
     /// The name of the test, which an HTML comment in the manual repeats.

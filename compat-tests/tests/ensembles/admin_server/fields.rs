@@ -181,7 +181,7 @@ fn compare_with_recorded_responses(state: &str, port: u16) -> usize {
 }
 
 pub(crate) fn standalone_responses_match_apache() -> Result<(), SkipReason> {
-    let (_home, server, port) = crate::admin_server::start_standalone()?;
+    let (_home, server, port) = super::start_standalone()?;
     let mut client = Client::connect(server.address());
     client.create("/a", b"", EPHEMERAL_FLAG);
     let watching = JuteWriter::new().write_string("/a").write_bool(true);

@@ -10,7 +10,7 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
 
-use crate::admin_server::fields::write_configs;
+use super::fields::write_configs;
 use compat_tests::http::{HttpResponse, loopback_address, run_curl};
 
 const IP_AUTH_HEADER: &str = "Authorization: ip";

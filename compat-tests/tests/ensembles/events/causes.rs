@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::lab::{CLIENT_HOST, HOSTS_PER_LAB, Holder, Lab};
-use crate::console::cluster_commands::{column, connect};
+use crate::ensembles::console::cluster_commands::{column, connect};
 
 /// What was staged, and whether only the true cause was named.
 type Verdict = (String, bool);

@@ -11,7 +11,7 @@ use compat_tests::wire::{
 };
 
 use super::requests::{assert_contains, read};
-use crate::console::cluster_commands::{
+use crate::ensembles::console::cluster_commands::{
     ANN_DIGEST, authenticate, cluster, config_path, connect, describe_client, plan,
 };
 

@@ -14,7 +14,7 @@ use compat_tests::{cache, jvm};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::console::cluster_commands::{cluster, column, config_path, connect, plan};
+use crate::ensembles::console::cluster_commands::{cluster, column, config_path, connect, plan};
 
 /// The three members, and a host for clients.
 pub(super) const HOSTS_PER_LAB: usize = 4;

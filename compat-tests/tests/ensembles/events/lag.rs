@@ -10,7 +10,9 @@ use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{op, set_data_body};
 
 use super::requests::assert_contains;
-use crate::console::cluster_commands::{Run, cluster, config_path, connect, plan, wait_for_run};
+use crate::ensembles::console::cluster_commands::{
+    Run, cluster, config_path, connect, plan, wait_for_run,
+};
 
 /// The pace of the writer.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);

@@ -14,7 +14,7 @@ use compat_tests::wire::{
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::console::cluster_commands::{
+use crate::ensembles::console::cluster_commands::{
     ANN_DIGEST, authenticate, cluster, column, config_path, connect, describe_client, plan,
     wait_for_run,
 };

@@ -11,7 +11,7 @@ use compat_tests::wire::{
 };
 use serde_json::{Value, json};
 
-use crate::console::cluster_commands::{
+use crate::ensembles::console::cluster_commands::{
     authenticate, cluster, column, config_path, connect, describe_client, plan,
 };
 

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::requests::assert_contains;
-use crate::console::cluster_commands::{
+use crate::ensembles::console::cluster_commands::{
     cluster, config_path, connect, describe_client, plan, wait_for_run,
 };
 

@@ -6,7 +6,9 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{op, set_data_body};
 
-use crate::console::cluster_commands::{cluster, config_path, connect, plan, wait_for_run};
+use crate::ensembles::console::cluster_commands::{
+    cluster, config_path, connect, plan, wait_for_run,
+};
 
 pub(super) fn lost_quorum_is_shown_after_all_members_restart() -> Result<(), SkipReason> {
     let mut ensemble = plan(&[ServerKind::Oxkeeper; 3]).start()?;

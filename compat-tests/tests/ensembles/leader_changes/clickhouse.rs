@@ -9,9 +9,9 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
 use compat_tests::{tree, txnlog};
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::relay::Direction;
-use crate::leader_changes::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body, set_body};
+use super::cluster::Cluster;
+use super::relay::Direction;
+use super::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body, set_body};
 
 const ENABLED: [(&str, &str); 1] = [("clickhouse.extensions", "true")];
 

@@ -8,7 +8,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
-use crate::leader_changes::relay::Relay;
+use super::relay::Relay;
 
 const PROMETHEUS_PROVIDER: &str =
     "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";

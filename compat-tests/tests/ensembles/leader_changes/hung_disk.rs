@@ -12,9 +12,9 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog::newest_snapshot_zxid;
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::session::Session;
-use crate::leader_changes::writer::PipelinedWriter;
+use super::cluster::Cluster;
+use super::session::Session;
+use super::writer::PipelinedWriter;
 
 const HUNG_CALLS: &str = "fsync,fdatasync,msync,pwrite64,pwritev";
 const DELAY_MICROSECONDS: u64 = 1_000_000_000;

@@ -7,12 +7,10 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::Signal;
 
-use crate::leader_changes::cluster::{Cluster, SHORT_TICK};
-use crate::leader_changes::relay::Direction;
-use crate::leader_changes::session::{
-    EPHEMERAL_FLAG, LONG_TIMEOUT_MS, Session, parse_stat, path_body, set_body,
-};
-use crate::leader_changes::writer::PipelinedWriter;
+use super::cluster::{Cluster, SHORT_TICK};
+use super::relay::Direction;
+use super::session::{EPHEMERAL_FLAG, LONG_TIMEOUT_MS, Session, parse_stat, path_body, set_body};
+use super::writer::PipelinedWriter;
 
 /// The watch event types.
 const CREATED: i32 = 1;

@@ -8,8 +8,8 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{op, set_data_body};
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::session::Session;
+use super::cluster::Cluster;
+use super::session::Session;
 
 const HANG_MS: u16 = 2000;
 

@@ -12,10 +12,10 @@ use compat_tests::txnlog;
 use compat_tests::wire::{Client, op};
 use ox_check::TxnChange;
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::relay::Direction;
-use crate::leader_changes::session::{LONG_TIMEOUT_MS, Session, path_body};
-use crate::leader_changes::writer::PipelinedWriter;
+use super::cluster::Cluster;
+use super::relay::Direction;
+use super::session::{LONG_TIMEOUT_MS, Session, path_body};
+use super::writer::PipelinedWriter;
 
 const APACHE: ServerId = 1;
 /// The member on which connections are kept.

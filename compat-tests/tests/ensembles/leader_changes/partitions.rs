@@ -7,9 +7,9 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{JuteWriter, op};
 
-use crate::leader_changes::cluster::{Cluster, SHORT_TICK};
-use crate::leader_changes::relay::Direction;
-use crate::leader_changes::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body};
+use super::cluster::{Cluster, SHORT_TICK};
+use super::relay::Direction;
+use super::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body};
 
 /// Starts member 1 under a leader that permits no relayed session reports, so that blocking their
 /// connection cuts it off from every quorum.

@@ -8,7 +8,7 @@ use compat_tests::http;
 use compat_tests::server::ServerKind;
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, Stat, create_request_body, op};
 
-use crate::leader_changes::cluster::Cluster;
+use super::cluster::Cluster;
 
 pub(crate) const LONG_TIMEOUT_MS: i32 = 120_000;
 pub(crate) const EPHEMERAL_FLAG: i32 = 1;

@@ -8,9 +8,9 @@ use compat_tests::faults::tracer::require_strace;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, op};
 
-use crate::leader_changes::cluster::{Cluster, SHORT_TICK};
-use crate::leader_changes::hung_disk::hang_disk;
-use crate::leader_changes::session::{EPHEMERAL_FLAG, Session, path_body};
+use super::cluster::{Cluster, SHORT_TICK};
+use super::hung_disk::hang_disk;
+use super::session::{EPHEMERAL_FLAG, Session, path_body};
 
 const PING_XID: i32 = -2;
 

@@ -6,8 +6,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{op, set_data_body};
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::session::Session;
+use super::cluster::Cluster;
+use super::session::Session;
 
 pub(super) fn forwarded_writes_do_not_disconnect_a_follower() -> Result<(), SkipReason> {
     let settings = [

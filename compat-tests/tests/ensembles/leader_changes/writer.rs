@@ -4,8 +4,8 @@
 use compat_tests::ensemble::ServerId;
 use compat_tests::wire::op;
 
-use crate::leader_changes::cluster::Cluster;
-use crate::leader_changes::session::{Session, parse_stat, path_body, set_body};
+use super::cluster::Cluster;
+use super::session::{Session, parse_stat, path_body, set_body};
 
 pub(crate) struct PipelinedWriter {
     pub(crate) session: Session,

@@ -11,8 +11,8 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, Reply};
 use tempfile::TempDir;
 
-use crate::memory::require_oxkeeper;
-use crate::throttles::fetch_metric;
+use crate::limits::memory::require_oxkeeper;
+use crate::limits::throttles::fetch_metric;
 
 /// A session timeout with which the clients of a test need no pings.
 pub(super) const LONG_SESSION_MS: i32 = 120_000;

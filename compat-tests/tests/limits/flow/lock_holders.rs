@@ -10,7 +10,7 @@ use compat_tests::suite::SkipReason;
 
 use super::fixture::{MEGABYTE, Standalone};
 use super::pipeline::Pipeline;
-use crate::memory::require_oxkeeper;
+use crate::limits::memory::require_oxkeeper;
 
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(120);
 

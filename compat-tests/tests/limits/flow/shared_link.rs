@@ -18,8 +18,8 @@ use super::fixture::{
 use super::lab::Lab;
 use super::pipeline::get_data;
 use super::watchers::check_slow_watcher;
-use crate::memory::cgroup::MemoryCgroup;
-use crate::throttles::fetch_metric;
+use crate::limits::memory::cgroup::MemoryCgroup;
+use crate::limits::throttles::fetch_metric;
 
 const MEMORY_MIB: u64 = 512;
 const OUTPUT_CEILING_MIB: usize = 128;

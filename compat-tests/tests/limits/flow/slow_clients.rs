@@ -16,8 +16,8 @@ use super::fixture::{
     is_oxkeeper, wait_for_empty_accounts,
 };
 use super::pipeline::{Pipeline, get_data, multi_read};
-use crate::memory::require_oxkeeper;
-use crate::throttles::fetch_metric;
+use crate::limits::memory::require_oxkeeper;
+use crate::limits::throttles::fetch_metric;
 
 const PATH: &str = "/value";
 const SHORT_SESSION_MS: i32 = 4000;

@@ -17,7 +17,7 @@ use super::fixture::{
     expect_proposals, resume, wait_for_empty_accounts,
 };
 use super::pipeline::Pipeline;
-use crate::memory::require_oxkeeper;
+use crate::limits::memory::require_oxkeeper;
 
 pub(super) fn lagging_watcher_can_delete_its_lock() -> Result<(), SkipReason> {
     let fixture = Standalone::start()?;

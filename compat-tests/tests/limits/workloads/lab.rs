@@ -28,7 +28,7 @@ use super::plan::{Group, Link, Member, Plan};
 use super::requests::Subtree;
 use super::run::{Measures, run};
 use super::transport::Transport;
-use crate::vulnerabilities::access::transport::TestCertificates;
+use crate::security::vulnerabilities::access::transport::TestCertificates;
 
 /// Each host has its own network namespace, so no other server uses this port.
 const SECURE_PORT: u16 = 2281;

@@ -14,10 +14,10 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use rustix::process::Signal;
 
-use crate::kerberos::kdc::{BOB_PRINCIPAL, Kdc};
-use crate::kerberos::login::{SystemProperties, keytab_login};
-use crate::kerberos::quorum::{QUORUM_SASL_KEYS, ensemble_builder_with_host_names, write_configs};
-use crate::kerberos::{assert_contains, implementations_to_test};
+use super::kdc::{BOB_PRINCIPAL, Kdc};
+use super::login::{SystemProperties, keytab_login};
+use super::quorum::{QUORUM_SASL_KEYS, ensemble_builder_with_host_names, write_configs};
+use super::{assert_contains, implementations_to_test};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(400);
 

@@ -12,13 +12,11 @@ use compat_tests::programs::{
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::kerberos::kdc::{
+use super::kdc::{
     BOB_PRINCIPAL, CAROL_PRINCIPAL, HOME_REALM, Kdc, LENIENT_CLOCK_SKEW, UNKNOWN_REALM,
 };
-use crate::kerberos::login::{
-    self, KRB5_CONF_PROPERTY, SystemProperties, WAIT_TIMEOUT, ticket_cache_login,
-};
-use crate::kerberos::{assert_contains, implementations_to_test};
+use super::login::{self, KRB5_CONF_PROPERTY, SystemProperties, WAIT_TIMEOUT, ticket_cache_login};
+use super::{assert_contains, implementations_to_test};
 
 #[derive(Clone)]
 struct KerberosLoginCase {

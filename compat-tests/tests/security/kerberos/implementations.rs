@@ -10,16 +10,14 @@ use compat_tests::server::ServerKind;
 use compat_tests::shells::assert_cli_output_matches_apache;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
-use crate::kerberos::keys::{EXPECTED_IDENTITY, assert_login_rejected};
-use crate::kerberos::login::{
-    self, SystemProperties, WAIT_TIMEOUT, keytab_login, ticket_cache_login,
-};
-use crate::kerberos::namespace_setup::run_isolated;
-use crate::kerberos::quorum::{
+use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
+use super::keys::{EXPECTED_IDENTITY, assert_login_rejected};
+use super::login::{self, SystemProperties, WAIT_TIMEOUT, keytab_login, ticket_cache_login};
+use super::namespace_setup::run_isolated;
+use super::quorum::{
     QUORUM_SASL_KEYS, create_znode_via_member, ensemble_builder_with_host_names, write_configs,
 };
-use crate::kerberos::{assert_contains, implementations_to_test, is_full_run, name_server};
+use super::{assert_contains, implementations_to_test, is_full_run, name_server};
 
 /// An alias of [`SERVICE_PRINCIPAL`] that has the same Kerberos keys but is not listed in the
 /// server's keytab.

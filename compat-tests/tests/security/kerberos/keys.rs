@@ -5,9 +5,9 @@ use std::fs;
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
-use crate::kerberos::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
-use crate::kerberos::{assert_contains, implementations_to_test};
+use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
+use super::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
+use super::{assert_contains, implementations_to_test};
 
 pub(crate) const EXPECTED_IDENTITY: &str = "sasl: bob@HOME.TEST";
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 
-use crate::kerberos::kdc::{HOME_REALM, Kdc, SERVICE_PRINCIPAL};
+use super::kdc::{HOME_REALM, Kdc, SERVICE_PRINCIPAL};
 
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 

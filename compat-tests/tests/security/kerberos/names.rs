@@ -3,9 +3,9 @@
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::kerberos::kdc::{BOB_PRINCIPAL, CAROL_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
-use crate::kerberos::login::{self, DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
-use crate::kerberos::{assert_contains, implementations_to_test};
+use super::kdc::{BOB_PRINCIPAL, CAROL_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
+use super::login::{self, DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
+use super::{assert_contains, implementations_to_test};
 
 pub(crate) fn principal_mapping_matches_apache() -> Result<(), SkipReason> {
     const NAME_NODE_PRINCIPAL: &str = "nn/node1@HOME.TEST";

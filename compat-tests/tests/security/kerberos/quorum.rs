@@ -9,9 +9,9 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::Client;
 
-use crate::kerberos::assert_contains;
-use crate::kerberos::kdc::{BOB_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
-use crate::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
+use super::assert_contains;
+use super::kdc::{BOB_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
+use super::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 
 /// The quorum SASL settings, in the order in which a rolling restart enables them.
 pub(crate) const QUORUM_SASL_KEYS: [&str; 3] = [

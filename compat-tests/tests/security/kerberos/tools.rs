@@ -8,11 +8,11 @@ use compat_tests::server::ServerKind;
 use compat_tests::shells::assert_cli_output_matches_apache;
 use compat_tests::suite::SkipReason;
 
-use crate::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc};
-use crate::kerberos::login::{
+use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc};
+use super::login::{
     self, KRB5_CONF_PROPERTY, KRB5_LOGIN_MODULE, SystemProperties, keytab_login, ticket_cache_login,
 };
-use crate::kerberos::{assert_contains, implementations_to_test};
+use super::{assert_contains, implementations_to_test};
 
 pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;

@@ -14,8 +14,8 @@ use compat_tests::server::{self, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{JuteWriter, connect_request};
 
-use crate::tls::certificate_kinds::{self, AcceptanceByRole, CertificateCase, SentChain};
-use crate::tls::openssl::{CertificateSpec, LOOPBACK_SAN, TestPki};
+use super::certificate_kinds::{self, AcceptanceByRole, CertificateCase, SentChain};
+use super::openssl::{CertificateSpec, LOOPBACK_SAN, TestPki};
 
 /// How often the test triggers a new outgoing connection from the server while it waits for the
 /// OpenSSL peer to start listening.

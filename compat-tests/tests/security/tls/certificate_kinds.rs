@@ -1,6 +1,6 @@
 //! The kinds of certificate that `verdicts` presents, and where each must be accepted.
 
-use crate::tls::openssl::{CA_EXTENSIONS, CertificateSpec, LOOPBACK_SAN};
+use super::openssl::{CA_EXTENSIONS, CertificateSpec, LOOPBACK_SAN};
 
 /// Whether a certificate is accepted in each of three roles: from a client, from a member on an
 /// incoming connection, and from a member on an outgoing connection.

@@ -15,7 +15,7 @@ use compat_tests::suite::{SkipReason, print_line};
 
 use rustix::process::Signal;
 
-use crate::tls::tls_server::{
+use super::tls_server::{
     FORMATTED_SUBJECT, SharedFixtures, TlsServer, has_response, send_srvr_over_tls, setup_with_key,
     setup_with_secure_port, shared_fixtures, start,
 };

@@ -7,7 +7,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::service;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::tls::tls_server::{SharedFixtures, shared_fixtures};
+use super::tls_server::{SharedFixtures, shared_fixtures};
 
 /// The session timeout, which is longer than any restart takes.
 const SESSION_TIMEOUT_MS: i32 = 40_000;

@@ -11,8 +11,8 @@ use compat_tests::programs::{self, SecureCClient};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::tls::client::run_java;
-use crate::tls::tls_server::{
+use super::client::run_java;
+use super::tls_server::{
     SharedFixtures, TlsServer, setup_with_secure_port, shared_fixtures, start,
 };
 

@@ -10,7 +10,7 @@ use compat_tests::pki::{CertificateAuthority, STORE_PASSWORD, StoreFormat};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::tls::tls_server::{
+use super::tls_server::{
     SharedFixtures, TlsServer, has_response, send_srvr_over_tls, setup_with_secure_port,
     shared_fixtures, start,
 };

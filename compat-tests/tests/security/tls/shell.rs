@@ -7,7 +7,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::shells::{CommandOutput, assert_cli_output_matches_apache};
 use compat_tests::suite::{SkipReason, print_line};
 
-use crate::tls::tls_server::{
+use super::tls_server::{
     FORMATTED_SUBJECT, SharedFixtures, setup_with_secure_port, shared_fixtures, start,
 };
 

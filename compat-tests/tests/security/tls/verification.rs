@@ -11,9 +11,9 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
-use crate::tls::certificate_acceptance::responds_to_vote;
-use crate::tls::openssl::{CA_EXTENSIONS, CertificateSpec, LOOPBACK_SAN, TestPki};
-use crate::tls::tls_server::{has_response, send_srvr_over_tls};
+use super::certificate_acceptance::responds_to_vote;
+use super::openssl::{CA_EXTENSIONS, CertificateSpec, LOOPBACK_SAN, TestPki};
+use super::tls_server::{has_response, send_srvr_over_tls};
 
 const KEY_STORE_LOCATION_KEY: &str = "ssl.quorum.keyStore.location";
 const HOSTNAME_VERIFICATION_KEY: &str = "ssl.quorum.hostnameVerification";

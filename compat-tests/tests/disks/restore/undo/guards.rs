@@ -15,9 +15,9 @@ use compat_tests::txnlog;
 use compat_tests::wire::Client;
 
 use super::scenarios::{EPHEMERAL, Site, delete, read, set};
-use crate::export::expect_exit;
+use crate::disks::export::expect_exit;
 
-pub(in crate::restore) fn undo_refuses_another_history() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn undo_refuses_another_history() -> Result<(), SkipReason> {
     let (site, other) = (Site::start()?, Site::start()?);
     let ([mut app], [mut unrelated]) = (site.connect(), other.connect());
     for client in [&mut app, &mut unrelated] {
@@ -44,7 +44,7 @@ pub(in crate::restore) fn undo_refuses_another_history() -> Result<(), SkipReaso
     Ok(())
 }
 
-pub(in crate::restore) fn undo_warns_of_an_applications_values() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn undo_warns_of_an_applications_values() -> Result<(), SkipReason> {
     const WARNING: &str =
         "warning: the undo overwrites 2 values, such as /app/config, that a session";
     let site = Site::start()?;
@@ -65,7 +65,7 @@ pub(in crate::restore) fn undo_warns_of_an_applications_values() -> Result<(), S
     Ok(())
 }
 
-pub(in crate::restore) fn undo_works_through_a_lagging_follower() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn undo_works_through_a_lagging_follower() -> Result<(), SkipReason> {
     // A local session is opened without a transaction, so only the sync waits for the leader.
     for has_local_sessions in ["false", "true"] {
         let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
@@ -113,7 +113,8 @@ pub(in crate::restore) fn undo_works_through_a_lagging_follower() -> Result<(), 
     Ok(())
 }
 
-pub(in crate::restore) fn purged_deletion_is_undone_with_a_backup() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn purged_deletion_is_undone_with_a_backup() -> Result<(), SkipReason>
+{
     let home = tempfile::tempdir().expect("create a temporary directory");
     let [config, backup] =
         ["zoo.cfg", "backup.tar"].map(|name| home.path().join(name).display().to_string());
@@ -147,7 +148,7 @@ pub(in crate::restore) fn purged_deletion_is_undone_with_a_backup() -> Result<()
     Ok(())
 }
 
-pub(in crate::restore) fn only_a_restore_into_a_server_is_limited_to_half_the_memory()
+pub(in crate::disks::restore) fn only_a_restore_into_a_server_is_limited_to_half_the_memory()
 -> Result<(), SkipReason> {
     const MEMORY_MIB: u64 = 200;
     let cgroup = MockCgroup::new(MEMORY_MIB)?;

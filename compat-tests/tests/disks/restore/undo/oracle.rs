@@ -10,7 +10,7 @@ use compat_tests::tree::ZnodeState;
 use ox_check::{NodeKind, Txn, TxnChange};
 use serde_json::Value;
 
-use crate::restore::model::StateModel;
+use crate::disks::restore::model::StateModel;
 
 /// What one run of the command has printed with `--json`.
 #[derive(Debug, Default)]

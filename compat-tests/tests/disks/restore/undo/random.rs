@@ -25,7 +25,7 @@ use super::oracle::{Experiment, Printed};
 /// The seeds that share a server. Each one reads that server's whole log.
 const SEEDS_PER_SERVER: usize = 10;
 
-pub(in crate::restore) fn random_undos_keep_unselected_changes() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn random_undos_keep_unselected_changes() -> Result<(), SkipReason> {
     let first = suite::count_from_env("OX_UNDO_FIRST", 0);
     let seeds = Vec::from_iter(first..first + suite::count_from_env("OX_UNDO_SEEDS", 10));
     let mut totals = BTreeMap::new();

@@ -5,7 +5,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
 use tempfile::TempDir;
 
-use crate::export::expect_exit;
+use crate::disks::export::expect_exit;
 
 pub(super) const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
@@ -71,7 +71,8 @@ pub(super) fn read(client: &mut Client, path: &str) -> Option<(String, i32)> {
     Some((value, stat.version))
 }
 
-pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn undone_deletion_keeps_versions_and_counters()
+-> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     for path in ["/app", "/app/ids", "/app/offset", "/other", "/other/a"] {
@@ -141,7 +142,8 @@ pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Resul
     Ok(())
 }
 
-pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn bad_deployment_is_reverted_except_for_a_fix()
+-> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut deployment, mut operator] = site.connect();
     let value = |end: &str| format!("{}{end}", "x".repeat(700));
@@ -207,7 +209,7 @@ pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Resul
     Ok(())
 }
 
-pub(in crate::restore) fn versions_beyond_a_limit_are_named() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn versions_beyond_a_limit_are_named() -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     let long = format!("/app/{}", "n".repeat(10_000));
@@ -238,8 +240,8 @@ pub(in crate::restore) fn versions_beyond_a_limit_are_named() -> Result<(), Skip
     Ok(())
 }
 
-pub(in crate::restore) fn undo_refuses_bad_ranges_and_missing_permissions() -> Result<(), SkipReason>
-{
+pub(in crate::disks::restore) fn undo_refuses_bad_ranges_and_missing_permissions()
+-> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app] = site.connect();
     let auth = JuteWriter::new().write_int(0).write_string("digest");
@@ -287,7 +289,7 @@ pub(in crate::restore) fn undo_refuses_bad_ranges_and_missing_permissions() -> R
     Ok(())
 }
 
-pub(in crate::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     app.create("/job", b"old", 0);
@@ -312,7 +314,8 @@ pub(in crate::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipRe
     Ok(())
 }
 
-pub(in crate::restore) fn low_version_of_a_recreated_znode_is_named() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn low_version_of_a_recreated_znode_is_named()
+-> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     app.create("/app", b"", 0);
@@ -329,7 +332,7 @@ pub(in crate::restore) fn low_version_of_a_recreated_znode_is_named() -> Result<
     Ok(())
 }
 
-pub(in crate::restore) fn ephemeral_znodes_get_no_undo_advice() -> Result<(), SkipReason> {
+pub(in crate::disks::restore) fn ephemeral_znodes_get_no_undo_advice() -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app] = site.connect();
     app.create("/app", b"", 0);

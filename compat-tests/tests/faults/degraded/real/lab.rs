@@ -16,7 +16,7 @@ use compat_tests::suite::{SkipReason, print_line};
 use rustix::process::Signal;
 
 use super::situation::{Role, Situation};
-use crate::degraded::client::PATH;
+use crate::faults::degraded::client::PATH;
 
 /// The subtree whose changes the watchers receive.
 pub(super) const EVENTS: &str = "/events";

@@ -9,7 +9,7 @@ use compat_tests::test_cases;
 use super::drivers::Library;
 use super::history::HolderOutcome;
 use super::situation::{SITUATIONS, Situation};
-use crate::degraded::known::Differences;
+use crate::faults::degraded::known::Differences;
 
 /// How long a dead client's lock may outlast its timeout: three ticks.
 const EXPIRY_DELAY: Duration = Duration::from_secs(6);

@@ -18,8 +18,8 @@ use super::lab::{EVENTS, Lab};
 use super::report::{Group, Report};
 use super::rivals::{Rivals, SESSIONS};
 use super::situation::{Role, Situation};
-use crate::degraded::client::{EndOfRun, ObservedClient, PATH, Progress};
-use crate::degraded::schedule::Load;
+use crate::faults::degraded::client::{EndOfRun, ObservedClient, PATH, Progress};
+use crate::faults::degraded::schedule::Load;
 
 /// How long the holders are observed after the fault: a session timeout of 18 s and one tick.
 const COOL_DOWN: Duration = Duration::from_secs(20);

@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::super::oracle::{Experiment, Printed};
 use super::Writer;
-use crate::export::expect_exit;
+use crate::disks::export::expect_exit;
 
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;

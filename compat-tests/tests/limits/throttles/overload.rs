@@ -5,7 +5,7 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 
-use crate::throttles::fetch_metric;
+use super::fetch_metric;
 
 pub(crate) const BAD_ARGUMENTS: i32 = -8;
 

@@ -12,10 +12,10 @@ use compat_tests::wire::{Client, create_request_body, op};
 
 use super::cgroup::MemoryCgroup;
 use super::{EPHEMERAL, ZNODE_DATA, delete_body, require_oxkeeper, send_all};
-use crate::admin_server::snapshots::{
+use crate::ensembles::admin_server::snapshots::{
     admin_server_setup, download_snapshot, send_restore_request, start,
 };
-use crate::throttles::fetch_metric;
+use crate::limits::throttles::fetch_metric;
 
 const BAD_ARGUMENTS: i32 = -8;
 const ZNODES_PER_MIB: usize = (1 << 20) / ZNODE_DATA.len();

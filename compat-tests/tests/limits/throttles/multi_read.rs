@@ -4,8 +4,8 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 
-use crate::throttles::fetch_metric;
-use crate::throttles::overload::BAD_ARGUMENTS;
+use super::fetch_metric;
+use super::overload::BAD_ARGUMENTS;
 
 fn try_read(client: &mut Client, paths: &[&str]) -> i32 {
     let body = paths.iter().fold(JuteWriter::new(), |body, path| {

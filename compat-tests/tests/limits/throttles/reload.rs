@@ -11,8 +11,8 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::Signal;
 
-use crate::throttles::fetch_metric;
-use crate::throttles::overload::{BAD_ARGUMENTS, try_create};
+use super::fetch_metric;
+use super::overload::{BAD_ARGUMENTS, try_create};
 
 const RELOADED: &str = "SIGHUP: configuration reloaded";
 const EPHEMERAL: i32 = 1;

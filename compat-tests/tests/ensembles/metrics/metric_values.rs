@@ -47,7 +47,7 @@ pub(crate) fn subtree_figures_are_exact() -> Result<(), SkipReason> {
     client.create("/big", b"", 0);
     client.create("/big/a", b"", 0);
     client.create("/big/a/b", b"12345", 0);
-    crate::metrics::set_data(&mut client, "/big/a/b", &[7; 90_000]);
+    super::set_data(&mut client, "/big/a/b", &[7; 90_000]);
     for n in 0..30 {
         client.create(&format!("/small{n}"), b"", 0);
     }

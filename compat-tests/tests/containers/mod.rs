@@ -1,0 +1,4 @@
+//! The container images and the Helm chart.
+
+pub(crate) mod chart;
+pub(crate) mod images;
