@@ -326,7 +326,7 @@ BENCH_FLAGS = --jars $(or $(OX_CACHE),.cache)/jars-3.10.0 --curator-jars $(or $(
 BENCH_PACKAGES := --locked -p oxkeeper -p ox-bench
 
 .PHONY: bench
-bench: ## compare with Apache ZooKeeper and check for regressions (slow); ONLY=clients,tls, BASELINE=<binary>, AGAINST=tuned,floor
+bench: ## compare with Apache ZooKeeper and check for regressions (slow); ONLY=clients,tls, BASELINE=<binary>, AGAINST=tuned
 	compat-tests/fetch.sh failover
 	cargo build --release $(BENCH_PACKAGES)
 	$(TARGET)/release/ox-bench --server $(RELEASE) $(BENCH_FLAGS)

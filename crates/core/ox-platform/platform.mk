@@ -4,7 +4,7 @@
 
 MACOS := aarch64-apple-darwin
 
-# The benchmarks, the test runner and the compatibility tests need Linux: epoll, io_uring, /proc and GNU tools.
+# The benchmarks, the test runner and the compatibility tests need Linux: epoll, /proc and GNU tools.
 PORTABLE := --locked --workspace --exclude ox-bench --exclude ox-test --exclude compat-tests --exclude differential
 
 # Nothing is linked, so `true` stands in for the C compiler, which would need Apple's SDK.

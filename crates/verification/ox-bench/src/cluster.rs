@@ -4,9 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::pool::Endpoints;
-use crate::server::{
-    ApacheTuning, ServerDir, ServerImplementation, ServerProcess, ServerSpec, free_ports,
-};
+use crate::server::{ApacheTuning, ServerDir, ServerProcess, ServerSpec, free_ports};
 use crate::{Error, delay, tls};
 
 const VOTERS: usize = 3;
@@ -29,11 +27,9 @@ impl Topology {
     /// Returns whether `spec` is measured in this topology.
     pub(crate) fn includes(self, spec: &ServerSpec) -> bool {
         match self {
-            Self::Standalone => true,
+            Self::Standalone | Self::Ensemble => true,
             // Apache ZooKeeper needs Netty for TLS.
             Self::StandaloneTls => spec.tuning != Some(ApacheTuning::Inline),
-            // The replicated floor always uses epoll.
-            Self::Ensemble => !spec.is_io_uring_floor(),
             Self::Distant(_) | Self::Observers => spec.is_oxkeeper(),
         }
     }
@@ -69,7 +65,7 @@ impl Cluster {
                 let endpoints = server.endpoints();
                 (vec![server], endpoints)
             }
-            Topology::StandaloneTls => start_with_tls(spec, &dirs[0])?,
+            Topology::StandaloneTls => start_with_tls(&dirs[0])?,
             _ => start_ensemble(topology, &dirs)?,
         };
         Ok(Self {
@@ -101,18 +97,11 @@ impl Cluster {
     }
 }
 
-fn start_with_tls(
-    spec: &ServerSpec,
-    dir: &ServerDir,
-) -> Result<(Vec<ServerProcess>, Endpoints), Error> {
+fn start_with_tls(dir: &ServerDir) -> Result<(Vec<ServerProcess>, Endpoints), Error> {
     let key_store = dir.path().join("server.pem");
     let client = tls::create_key_store(&key_store).map_err(Error::io("creating a certificate"))?;
     let ports = free_ports(2);
-    // The floor server accepts TLS on its only port.
-    let secure_port = match spec.implementation {
-        ServerImplementation::Floor => ports[0],
-        _ => ports[1],
-    };
+    let secure_port = ports[1];
     let lines = format!(
         "secureClientPort={secure_port}\nsecureClientPortAddress=127.0.0.1\n\
          serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\

@@ -7,7 +7,6 @@ use crate::contender::Contender;
 use crate::report::{BenchmarkReport, format_ratio, print_line};
 use crate::results::{self, RowResults, ServerResults};
 use crate::sample::Metric;
-use crate::server::ServerImplementation;
 use crate::workload::Row;
 use crate::{BenchmarkPlan, Error, readers};
 
@@ -121,12 +120,12 @@ fn check_for_regression(
 ) -> Result<(), Error> {
     let (row, servers) = (results.row, &results.servers);
     let (ours, others) = contenders.split_first_mut().expect("Oxkeeper is measured");
-    if (others.iter()).all(|other| other.spec.implementation == ServerImplementation::Floor) {
+    if others.is_empty() {
         // There is nothing to compare with, and a failed request would have ended the benchmark.
         report.record_check(true, &row.name(), "no request failed");
     }
     for (other, theirs) in others.iter_mut().zip(&servers[1..]) {
-        if other.spec.implementation == ServerImplementation::Floor || other.spec.tuning.is_some() {
+        if other.spec.tuning.is_some() {
             continue;
         }
         let ratio = Metric::PerCpuSecond

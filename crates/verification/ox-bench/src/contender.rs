@@ -51,10 +51,7 @@ impl Contender {
     }
 
     pub(crate) fn supports(&self, row: Row) -> bool {
-        match self.spec.implementation {
-            ServerImplementation::Floor => row.is_published && row.workload.runs_on_floor(),
-            _ => row.is_published || self.spec.tuning.is_none(),
-        }
+        row.is_published || self.spec.tuning.is_none()
     }
 
     /// Opens the sessions of `row` in advance. Otherwise its first round opens them.
@@ -181,8 +178,7 @@ impl Contender {
         if !(9..many).contains(&row.concurrency.connections) {
             duration *= 2;
         }
-        // The floor server has no snapshots or garbage collection to average out.
-        if self.spec.implementation == ServerImplementation::Floor || !row.is_published {
+        if !row.is_published {
             duration /= 2;
         }
         self.run_round(plan, row, duration)
@@ -251,10 +247,8 @@ impl Contender {
             }
             LoadPattern::ReconnectStorm => {
                 let storm = sample(cluster, || sessions::run_reconnect_storm(pool))?;
-                if self.spec.implementation != ServerImplementation::Floor {
-                    // Fails unless every session receives an event for a restored watch.
-                    sessions::run_fan_out(pool, Duration::ZERO)?;
-                }
+                // Fails unless every session receives an event for a restored watch.
+                sessions::run_fan_out(pool, Duration::ZERO)?;
                 Ok(storm)
             }
             LoadPattern::CuratorLocks => {

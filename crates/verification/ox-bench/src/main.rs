@@ -1,5 +1,5 @@
-//! `ox-bench`: compares Oxkeeper with Apache ZooKeeper, with a minimal I/O-only server (the floor)
-//! and with other builds. It also measures memory, large trees and the offline tools.
+//! `ox-bench`: compares Oxkeeper with Apache ZooKeeper and with other builds. It also measures
+//! memory, large trees and the offline tools.
 //!
 //! All servers run with fsync enabled, on separate ports and the same file system, and are measured
 //! in interleaved rounds. The load generator shares the machine with the servers, so the main
@@ -15,7 +15,6 @@ mod curator;
 mod delay;
 mod drivers;
 mod files;
-mod floor;
 mod frames;
 mod handoffs;
 mod idle;
@@ -54,7 +53,6 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
 
-use floor::IoBackend;
 use report::{BenchmarkReport, print_line};
 use runner::{Benchmark, Runner};
 use server::{ApacheTuning, ServerImplementation, ServerSpec};
@@ -69,7 +67,7 @@ struct Arguments {
     /// Compare with other oxkeeper builds; fails if a workload consistently uses over 3 % more CPU.
     #[arg(long, value_name = "SERVER")]
     baseline: Vec<PathBuf>,
-    /// Compare with these servers [default: all, or none with --baseline; `apache,floor` with --quick].
+    /// Compare with these servers [default: all, or none with --baseline; `apache` with --quick].
     #[arg(long, value_delimiter = ',')]
     against: Vec<Reference>,
     /// Directory with the Apache ZooKeeper jars.
@@ -111,9 +109,6 @@ struct Arguments {
 /// Internal subcommands that start helper processes.
 #[derive(Debug, Subcommand)]
 enum HelperCommand {
-    /// Run the floor server.
-    #[command(hide = true)]
-    Floor { backend: IoBackend, config: PathBuf },
     /// Run the ClickHouse mix on one session of a running server, for `make compat-flow`.
     #[command(hide = true)]
     ClickhouseDriver {
@@ -138,8 +133,6 @@ enum Reference {
     Tuned,
     /// Like `tuned`, without the Netty configuration.
     Inline,
-    /// A mock server that does only I/O.
-    Floor,
 }
 
 /// What to measure, for how long and where.
@@ -212,9 +205,6 @@ fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
     ox_net::raise_open_file_limit().map_err(Error::io("raising the open file limit"))?;
-    if let Some(HelperCommand::Floor { backend, config }) = &arguments.role {
-        floor::run_server(*backend, config).map_err(Error::io("running the floor server"))?;
-    }
     if let Some(HelperCommand::ClickhouseDriver {
         outstanding,
         address,
@@ -304,14 +294,6 @@ fn available_references(arguments: &Arguments, report: &mut BenchmarkReport) -> 
                 specs.extend(tunings.iter().map(|&tuning| apache.with_tuning(tuning)));
             }
             Err(reason) => report.record_skipped("the comparison with Apache", reason),
-        }
-    }
-    if is_selected(Reference::Floor) {
-        for backend in IoBackend::value_variants() {
-            match ServerSpec::for_io_only_server(*backend) {
-                Ok(floor) => specs.push(floor),
-                Err(reason) => report.record_skipped(&format!("the {backend:?} floor"), reason),
-            }
         }
     }
     specs

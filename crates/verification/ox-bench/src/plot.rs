@@ -5,7 +5,6 @@
 pub(crate) struct ChartBar {
     pub(crate) name: String,
     pub(crate) ours: f64,
-    pub(crate) floor: Option<f64>,
 }
 
 /// The chart's left margin, in pixels.
@@ -14,39 +13,28 @@ const MAX_BAR_WIDTH: f64 = 390.0;
 const ROW_HEIGHT: usize = 22;
 
 pub(crate) fn render_svg_chart(title: &str, reference: &str, bars: &[ChartBar]) -> String {
-    let values = bars.iter().flat_map(|bar| [Some(bar.ours), bar.floor]);
-    let scale = MAX_BAR_WIDTH / values.flatten().fold(1.0, f64::max);
+    let values = bars.iter().map(|bar| bar.ours);
+    let scale = MAX_BAR_WIDTH / values.fold(1.0, f64::max);
     let height = ROW_HEIGHT * (bars.len() + 2);
-    let floors = if bars.iter().any(|bar| bar.floor.is_some()) {
-        "; the floor is grey"
-    } else {
-        ""
-    };
     let mut lines = vec![
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" width="640" height="{height}" font-family="sans-serif" font-size="13">"#
         ),
         format!(r#"<rect width="640" height="{height}" fill="white"/>"#),
         format!(
-            r#"<text x="8" y="18">{title}: operations per CPU second, times {reference}{floors}</text>"#
+            r#"<text x="8" y="18">{title}: operations per CPU second, times {reference}</text>"#
         ),
     ];
-    for (row, ChartBar { name, ours, floor }) in (2..).zip(bars) {
+    for (row, ChartBar { name, ours }) in (2..).zip(bars) {
         let (line, top, right) = (row * ROW_HEIGHT, row * ROW_HEIGHT - 13, LEFT_MARGIN - 8.0);
         lines.push(format!(r#"<text x="8" y="{line}">{name}</text>"#));
         lines.push(format!(
             r#"<text x="{right}" y="{line}" text-anchor="end">{ours:.1}</text>"#
         ));
-        for (value, colour) in floor
-            .iter()
-            .map(|floor| (floor, "lightgrey"))
-            .chain([(ours, "steelblue")])
-        {
-            let width = value * scale;
-            lines.push(format!(
-                r#"<rect x="{LEFT_MARGIN}" y="{top}" width="{width:.0}" height="16" fill="{colour}"/>"#
-            ));
-        }
+        let width = ours * scale;
+        lines.push(format!(
+            r#"<rect x="{LEFT_MARGIN}" y="{top}" width="{width:.0}" height="16" fill="steelblue"/>"#
+        ));
     }
     lines.join("\n") + "\n</svg>\n"
 }

@@ -5,7 +5,7 @@ use std::iter::once;
 use crate::plot::ChartBar;
 use crate::report::{format_ratio, print_table_header, print_table_row};
 use crate::sample::{BenchmarkSample, Metric, Ratio};
-use crate::server::ServerImplementation::{self, Apache, Floor, Oxkeeper};
+use crate::server::ServerImplementation::{self, Apache, Oxkeeper};
 use crate::workload::Row;
 
 /// The rounds of one row on one server. There are none if the server does not run the row.
@@ -46,7 +46,7 @@ impl RowResults {
             .collect()
     }
 
-    /// Returns the ratios to each baseline, to Apache's default and best, and to the best floor.
+    /// Returns the ratios to each baseline, and to Apache's default and best.
     fn ratios(&self) -> Vec<(&str, Vec<Ratio>)> {
         let apache = self.others(Apache);
         let single = self
@@ -57,7 +57,6 @@ impl RowResults {
         if apache.len() > 1 {
             groups.push(("Apache's best", apache));
         }
-        groups.push(("floor", self.others(Floor)));
         let ours = &self.servers[0].samples;
         let ratios = groups.into_iter().filter_map(|(name, group)| {
             let ratio = |metric: Metric| Some(metric.ratio(ours, best(metric, &group)?));
@@ -71,11 +70,9 @@ impl RowResults {
     pub(crate) fn chart_bar(&self) -> Option<ChartBar> {
         let metric = Metric::PerCpuSecond;
         let apache = best(metric, &self.others(Apache))?;
-        let ratio = |samples| metric.ratio(samples, apache).median;
         self.row.is_published.then(|| ChartBar {
             name: self.row.name(),
-            ours: ratio(&self.servers[0].samples),
-            floor: best(metric, &self.others(Floor)).map(ratio),
+            ours: metric.ratio(&self.servers[0].samples, apache).median,
         })
     }
 }
@@ -161,7 +158,6 @@ mod tests {
                 server(Apache, &[16, 16, 16], 400),
                 server(Apache, &[4, 4, 4], 800),
                 server(Apache, &[1, 8, 8], 200),
-                server(Floor, &[], 1),
             ],
         };
         let summary = results.ratios().into_iter().map(|(name, ratios)| {

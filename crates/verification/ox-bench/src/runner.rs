@@ -180,7 +180,7 @@ impl Runner {
             }
             Benchmark::Large => {
                 return self.run_large_tree(self.plan.scale_down(10_000_000), |_, spec| {
-                    spec.implementation != ServerImplementation::Floor && spec.tuning.is_none()
+                    spec.tuning.is_none()
                 });
             }
             Benchmark::Scale => {
@@ -267,7 +267,6 @@ impl Runner {
         let mut contenders = match reused {
             Some((_, contenders)) => contenders,
             None if measures_memory => specs
-                .filter(|spec| spec.implementation != ServerImplementation::Floor)
                 .map(|spec| start(&spec.with_growing_heap()))
                 .collect::<Result<_, _>>()?,
             None => specs.map(start).collect::<Result<_, _>>()?,

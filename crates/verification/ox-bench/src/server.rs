@@ -1,7 +1,6 @@
 //! Configures, starts and measures the servers under comparison.
 
 use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,7 +10,6 @@ use ox_launch::ports::ReservedPort;
 use ox_launch::{Process, Server, memory_status_bytes, parse_zxid};
 use rustix::process::Signal;
 
-use crate::floor::IoBackend;
 use crate::pool::Endpoints;
 use crate::{Error, interrupt};
 
@@ -31,8 +29,6 @@ const LOGBACK_CONFIG: &str = r#"<configuration><root level="OFF"/></configuratio
 /// A system property that disables periodic snapshots. The server still takes a snapshot at startup
 /// if it replayed transactions.
 pub(crate) const DISABLE_SNAPSHOTS_PROPERTY: &str = "zookeeper.snapCount=2000000000";
-
-const IO_URING_ARGUMENT: &str = "io-uring";
 
 /// A server implementation and the command that starts it.
 #[derive(Clone, Debug)]
@@ -57,7 +53,6 @@ pub(crate) enum ApacheTuning {
 pub(crate) enum ServerImplementation {
     Oxkeeper,
     Apache,
-    Floor,
 }
 
 impl ServerSpec {
@@ -70,22 +65,6 @@ impl ServerSpec {
             name: "Oxkeeper".into(),
             command: vec![binary.display().to_string(), "serve".into()],
             implementation: ServerImplementation::Oxkeeper,
-            tuning: None,
-        })
-    }
-
-    /// Creates the spec that runs this executable as the I/O-only [baseline server](crate::floor).
-    pub(crate) fn for_io_only_server(backend: IoBackend) -> io::Result<Self> {
-        backend.check_available()?;
-        let word = match backend {
-            IoBackend::Epoll => "epoll",
-            IoBackend::IoUring => IO_URING_ARGUMENT,
-        };
-        let program = std::env::current_exe()?.display().to_string();
-        Ok(Self {
-            name: format!("floor, {word}"),
-            command: vec![program, "floor".into(), word.into()],
-            implementation: ServerImplementation::Floor,
             tuning: None,
         })
     }
@@ -177,12 +156,6 @@ impl ServerSpec {
             spec.command.extend(flags);
         }
         spec
-    }
-
-    pub(crate) fn is_io_uring_floor(&self) -> bool {
-        self.command
-            .last()
-            .is_some_and(|word| word == IO_URING_ARGUMENT)
     }
 
     pub(crate) fn is_oxkeeper(&self) -> bool {

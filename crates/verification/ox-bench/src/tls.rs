@@ -1,5 +1,5 @@
-//! TLS for the load generator and the floor server: TLS 1.3 with a self-signed P-256 server
-//! certificate, without client certificates or session resumption.
+//! TLS for the load generator: TLS 1.3 with a self-signed P-256 server certificate, without client
+//! certificates or session resumption.
 
 use std::fs;
 use std::io::{self, BufRead as _, Write as _};
@@ -8,9 +8,7 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 const SERVER_NAME: &str = "localhost";
 
@@ -36,34 +34,14 @@ pub(crate) fn create_key_store(key_store: &Path) -> io::Result<Arc<ClientConfig>
     Ok(Arc::new(config))
 }
 
-pub(crate) fn load_server_config(key_store: &Path) -> io::Result<Arc<ServerConfig>> {
-    let certificate = CertificateDer::from_pem_file(key_store).map_err(io::Error::other)?;
-    let key = PrivateKeyDer::from_pem_file(key_store).map_err(io::Error::other)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate], key)
-        .map_err(io::Error::other)?;
-    config.send_tls13_tickets = 0;
-    Ok(Arc::new(config))
-}
-
-/// One end of a TLS connection. It performs no I/O.
-pub(crate) struct TlsCodec(Box<Connection>);
+/// The client's end of a TLS connection. It performs no I/O.
+pub(crate) struct TlsCodec(Box<ClientConnection>);
 
 impl TlsCodec {
     pub(crate) fn client(config: &Arc<ClientConfig>) -> io::Result<Self> {
         let name = SERVER_NAME.try_into().map_err(io::Error::other)?;
-        Self::new(ClientConnection::new(Arc::clone(config), name))
-    }
-
-    pub(crate) fn server(config: &Arc<ServerConfig>) -> io::Result<Self> {
-        Self::new(rustls::ServerConnection::new(Arc::clone(config)))
-    }
-
-    fn new(connection: Result<impl Into<Connection>, rustls::Error>) -> io::Result<Self> {
-        let mut connection = connection.map_err(io::Error::other)?.into();
+        let mut connection =
+            ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
         connection.set_buffer_limit(None);
         Ok(Self(Box::new(connection)))
     }

@@ -224,14 +224,6 @@ impl Workload {
         }
     }
 
-    /// Returns whether the floor server, which has no tree and no watches, can run the workload.
-    pub(crate) fn runs_on_floor(self) -> bool {
-        !matches!(
-            self,
-            Self::FanOut | Self::WideFanOut | Self::Clickhouse | Self::Locks
-        )
-    }
-
     fn default_concurrency(self) -> Concurrency {
         match self {
             Self::OneGet | Self::OneSet => Concurrency::unpipelined(1),
