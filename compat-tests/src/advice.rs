@@ -3,9 +3,9 @@
 //! Invariant: a command runs as it was printed, except for upper-case placeholders.
 
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use crate::ensemble::ENSEMBLE_TIMEOUT;
+use crate::output::Capture as _;
 use crate::programs::command_with_timeout;
 use crate::server::oxkeeper_binary;
 
@@ -102,18 +102,13 @@ impl Advice {
     pub fn execute(&self, command: &str, codes: &[i32]) -> Self {
         let binary = std::path::absolute(oxkeeper_binary()).expect("locate the binary");
         let script = format!("oxkeeper() {{ \"$OXKEEPER_BIN\" \"$@\"; }}\n{command}");
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = command_with_timeout(ENSEMBLE_TIMEOUT, "env")
+        let output = command_with_timeout(ENSEMBLE_TIMEOUT, "env")
             .args(&self.wrapper)
             .args(["sh", "-c", &script])
             .env("OXKEEPER_BIN", binary)
             .current_dir(&self.dir)
-            .output()
-            .expect("run the shell");
-        let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
+            .capture();
+        let (status, text) = (output.status, output.text());
         let is_expected = status.code().is_some_and(|code| codes.contains(&code));
         assert!(is_expected, "{command}: {status}\n{text}");
         Self {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use crate::cache;
 use crate::faults::{self, namespaces};
+use crate::output::{Capture as _, CommandOutput};
 use crate::programs::{assert_succeeds, command_with_timeout};
 use crate::server::oxkeeper_binary;
 use crate::suite::{self, SkipReason, TestCase, print_line};
@@ -70,33 +71,6 @@ pub struct PodmanEngine {
     is_static: bool,
 }
 
-/// The exit code and combined output of a command.
-#[derive(Debug)]
-pub struct CommandOutput {
-    pub code: Option<i32>,
-    pub text: String,
-}
-
-impl CommandOutput {
-    pub fn capture(command: &mut Command) -> Self {
-        let output = command.output().expect("run the command");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        Self {
-            code: output.status.code(),
-            text,
-        }
-    }
-
-    /// Asserts the exit code, and that the output contains `expected_text`.
-    #[track_caller]
-    pub fn assert_exit(&self, code: i32, expected_text: &str) {
-        assert!(
-            self.code == Some(code) && self.text.contains(expected_text),
-            "expected exit code {code} and {expected_text:?}, got {self:?}"
-        );
-    }
-}
-
 impl PodmanEngine {
     fn build() -> Result<Self, SkipReason> {
         if std::env::var_os(ENABLE_VAR).is_none() {
@@ -133,8 +107,10 @@ impl PodmanEngine {
             store: store.keep(),
             next: AtomicU8::new(2),
             names: Mutex::default(),
-            is_static: !CommandOutput::capture(Command::new("ldd").arg(binary))
-                .text
+            is_static: !Command::new("ldd")
+                .arg(binary)
+                .capture()
+                .text()
                 .contains("libc.so"),
         };
         let network = "network create --internal --disable-dns --subnet=10.89.0.0/24 --gateway=10.89.0.1 test";
@@ -226,13 +202,12 @@ pub struct Container {
 impl Container {
     /// Runs a podman command, with the container name between the two argument lists.
     pub fn run_podman(&self, leading_args: &[&str], trailing_args: &[&str]) -> CommandOutput {
-        CommandOutput::capture(
-            self.engine
-                .podman_command()
-                .args(leading_args)
-                .arg(self.ip.to_string())
-                .args(trailing_args),
-        )
+        self.engine
+            .podman_command()
+            .args(leading_args)
+            .arg(self.ip.to_string())
+            .args(trailing_args)
+            .capture()
     }
 
     pub fn exec(&self, command: &[&str]) -> CommandOutput {
@@ -244,7 +219,7 @@ impl Container {
     }
 
     pub fn read_log(&self) -> String {
-        self.run_podman(&["logs"], &[]).text
+        self.run_podman(&["logs"], &[]).text()
     }
 
     pub fn await_log(&self, expected_text: &str) {
@@ -253,17 +228,14 @@ impl Container {
 
     /// Waits for the container to exit.
     pub fn wait_for_exit(self) -> CommandOutput {
-        let code = self.run_podman(&["wait"], &[]).text.trim().parse().ok();
-        CommandOutput {
-            code,
-            text: self.read_log(),
-        }
+        let code = self.run_podman(&["wait"], &[]).text().trim().parse();
+        CommandOutput::new(code.expect("an exit code"), &self.read_log(), "")
     }
 
     /// Sends SIGTERM and waits for the container to exit.
     pub fn stop(self) -> CommandOutput {
         self.run_podman(&["kill", "--signal=TERM"], &[])
-            .assert_exit(0, "");
+            .expect_exit(0, &[]);
         self.wait_for_exit()
     }
 
@@ -301,7 +273,7 @@ impl Drop for Container {
             print_line(format!(
                 "--- the log of {}\n{}",
                 self.ip,
-                self.run_podman(&["logs", "--tail=40"], &[]).text
+                self.run_podman(&["logs", "--tail=40"], &[]).text()
             ));
         }
         self.run_podman(&["rm", "--force", "--time=0", "--volumes"], &[]);

@@ -26,6 +26,7 @@ pub use plan::{ClientPorts, EnsembleBuilder, HostNamespace};
 pub use state::{ConvergedEnsembleState, MemberState};
 
 use crate::faults::network::VirtualNetwork;
+use crate::output::Capture as _;
 use crate::ports::MemberPorts;
 use crate::server::{Server, ServerKind, ServerSetup, StartupFailure};
 use crate::suite::SkipReason;
@@ -256,8 +257,7 @@ impl Ensemble {
         command
             .arg("repair-from-peers")
             .args(self.member_setup(sid).config_value("dataDir"));
-        let output = command.output().expect("run oxkeeper");
-        assert!(output.status.success(), "{output:?}");
+        command.capture().expect_success();
     }
 
     /// Starts a member with the given command-line options for `oxkeeper serve`.

@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::output::Capture as _;
+
 use serde_json::{Map, Value};
 
 /// The response timeout.
@@ -104,8 +106,7 @@ pub fn run_curl(arguments: &[&str]) -> Option<HttpResponse> {
     let head = tempfile::NamedTempFile::new().expect("create a temporary file");
     let mut command = Command::new("curl");
     command.args(["--silent", "--max-time", "60", "--dump-header"]);
-    let output = command.arg(head.path()).args(arguments).output();
-    let output = output.expect("run curl");
+    let output = command.arg(head.path()).args(arguments).capture();
     let head = std::fs::read_to_string(head.path()).expect("read the file");
     // A `100 Continue` response adds a second header block.
     let head = head
@@ -117,6 +118,6 @@ pub fn run_curl(arguments: &[&str]) -> Option<HttpResponse> {
     output.status.success().then(|| HttpResponse {
         status,
         head,
-        body: String::from_utf8_lossy(&output.stdout).into_owned(),
+        body: output.stdout,
     })
 }

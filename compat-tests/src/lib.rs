@@ -20,6 +20,7 @@ pub mod http;
 pub mod jvm;
 mod keytool;
 pub mod load;
+pub mod output;
 pub mod pki;
 pub mod programs;
 pub mod prometheus;

@@ -5,10 +5,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 
 use crate::cache;
 use crate::keytool::KeytoolRunner;
+use crate::programs::assert_succeeds;
 use crate::suite::SkipReason;
 
 /// The password of every test key store and trust store.
@@ -242,7 +243,7 @@ impl CertificateAuthority {
         let pem = self.run(
             Command::new("openssl").args(["pkcs12", "-in", &store, "-passin", &pass, "-nodes"]),
         );
-        fs::write(self.store_path(name, StoreFormat::Pem), pem.stdout).expect("write the file");
+        fs::write(self.store_path(name, StoreFormat::Pem), pem).expect("write the file");
     }
 
     /// Returns the path of a key store or trust store in this CA's directory.
@@ -278,16 +279,8 @@ impl CertificateAuthority {
             .run(&[arguments, &["-noprompt", "-storepass", STORE_PASSWORD]].concat());
     }
 
-    fn run(&self, command: &mut Command) -> Output {
-        let output = command.current_dir(&self.dir).output();
-        let output = output.expect("the program is available");
-        assert!(
-            output.status.success(),
-            "{command:?}: {}{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        output
+    fn run(&self, command: &mut Command) -> String {
+        assert_succeeds(command.current_dir(&self.dir))
     }
 }
 

@@ -7,7 +7,7 @@
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
+use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::apache::ApacheVersion;
 use crate::cache;
 use crate::jvm;
+use crate::output::{Capture as _, CommandOutput};
 use crate::server::oxkeeper_binary;
 use crate::suite::SkipReason;
 
@@ -97,31 +98,38 @@ pub fn find_c_library_dir(root: &Path, library: &str) -> PathBuf {
 /// Runs a command and returns its stdout. Panics if it fails.
 #[track_caller]
 pub fn assert_succeeds(command: &mut Command) -> String {
-    let output = command.output();
-    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    assert!(output.status.success(), "{command:?}:\n{out}{err}");
-    out.into_owned()
+    let output = command.capture();
+    assert!(output.status.success(), "{command:?}:\n{}", output.text());
+    output.stdout
+}
+
+/// Returns a command that runs the binary under test with these arguments.
+pub fn oxkeeper_command(args: &[&str]) -> Command {
+    let mut command = Command::new(oxkeeper_binary());
+    command.args(args);
+    command
 }
 
 /// Runs the `oxkeeper` binary with these arguments, in the UTC time zone.
-pub fn run_oxkeeper(args: &[&str]) -> Output {
-    let run = Command::new(oxkeeper_binary())
-        .args(args)
-        .env("TZ", "UTC")
-        .output();
-    run.expect("run the binary")
+pub fn run_oxkeeper(args: &[&str]) -> CommandOutput {
+    oxkeeper_command(args).env("TZ", "UTC").capture()
 }
 
 /// Runs an `oxkeeper` command that must succeed without a warning, and returns its stdout.
 #[track_caller]
 pub fn expect_success(args: &[&str]) -> String {
     let output = run_oxkeeper(args);
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (out, errors) = (text(&output.stdout), text(&output.stderr));
-    assert!(output.status.success(), "{args:?}: {out}{errors}");
-    assert_eq!(errors, "", "{args:?}");
-    out
+    assert!(output.status.success(), "{args:?}: {}", output.text());
+    assert_eq!(output.stderr, "", "{args:?}");
+    output.stdout
+}
+
+/// Runs an `oxkeeper` command that must succeed but may warn, and returns its stdout and stderr.
+#[track_caller]
+pub fn expect_success_with_stderr(args: &[&str]) -> (String, String) {
+    let output = run_oxkeeper(args).expect_utf8();
+    assert!(output.status.success(), "{args:?}: {}", output.text());
+    (output.stdout, output.stderr)
 }
 
 /// Runs an `oxkeeper` command that must fail, and returns its stderr.
@@ -129,7 +137,14 @@ pub fn expect_success(args: &[&str]) -> String {
 pub fn expect_failure(args: &[&str]) -> String {
     let output = run_oxkeeper(args);
     assert!(!output.status.success(), "{args:?} succeeds");
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    output.stderr
+}
+
+/// Runs an `oxkeeper` command that must exit with `code` and print all `fragments`, and returns its
+/// output.
+#[track_caller]
+pub fn expect_exit(args: &[&str], code: i32, fragments: &[&str]) -> String {
+    run_oxkeeper(args).expect_exit(code, fragments)
 }
 
 /// Returns the display name of the Java client.

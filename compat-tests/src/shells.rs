@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::jvm;
+use crate::output::{Capture as _, CommandOutput};
 use crate::programs::{ZKCLI_CLASS, command_with_timeout, compile_java};
 use crate::server::oxkeeper_binary;
 use crate::suite::SkipReason;
@@ -14,18 +15,7 @@ use crate::suite::SkipReason;
 /// on a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The output of one command in a ZooKeeper command-line shell.
-#[derive(Debug)]
-pub struct CommandOutput {
-    /// The output lines that contain the command's results.
-    pub results: Vec<String>,
-    /// The session states that the shell printed.
-    pub states: Vec<String>,
-    /// The exit code.
-    pub code: Option<i32>,
-    /// The complete stderr output.
-    pub err: String,
-}
+const EVENT_PREFIX: &str = "WatchedEvent ";
 
 /// Runs one command in both zkCli and Oxkeeper's shell, and asserts identical results, errors and
 /// exit codes. Returns the output of Oxkeeper's shell.
@@ -59,15 +49,14 @@ pub fn assert_cli_output_matches_apache(
     ours.arg("shell").args(flags()).args(args);
     let (theirs, ours) = (run(java), run(ours));
     let context = format!("{args:?}\nJava's shell: {theirs:#?}\nours: {ours:#?}");
-    assert_eq!(ours.results, theirs.results, "{context}");
-    assert_eq!(ours.code, theirs.code, "{context}");
+    assert_eq!(result_lines(&ours), result_lines(&theirs), "{context}");
+    assert_eq!(ours.code(), theirs.code(), "{context}");
     // Oxkeeper's shell may print the cause first.
-    assert!(ours.err.ends_with(&theirs.err), "{context}");
-    let mut reported = ours.states.iter();
+    assert!(ours.stderr.ends_with(&theirs.stderr), "{context}");
+    let mut reported = session_states(&ours).into_iter();
     assert!(
-        theirs
-            .states
-            .iter()
+        session_states(&theirs)
+            .into_iter()
             .all(|state| reported.any(|reported| reported == state)),
         "{context}"
     );
@@ -75,23 +64,25 @@ pub fn assert_cli_output_matches_apache(
 }
 
 fn run(mut command: Command) -> CommandOutput {
-    let command = command.env_remove("JVMFLAGS").env_remove("CLIENT_JVMFLAGS");
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.expect("run the program");
-    let out = String::from_utf8_lossy(&output.stdout).into_owned();
-    let (events, results): (Vec<_>, Vec<_>) = out
-        .lines()
-        .filter(|line| !line.is_empty() && *line != "WATCHER::")
-        .map(str::to_owned)
-        .partition(|line| line.starts_with("WatchedEvent "));
-    let state = |event: String| {
+    command.env_remove("JVMFLAGS").env_remove("CLIENT_JVMFLAGS");
+    command.stdin(Stdio::null()).capture()
+}
+
+/// Returns the lines of a shell's stdout that contain the command's results.
+pub fn result_lines(output: &CommandOutput) -> Vec<String> {
+    let is_event = |line: &str| line == "WATCHER::" || line.starts_with(EVENT_PREFIX);
+    let lines = output.stdout.lines();
+    let results = lines.filter(|line| !line.is_empty() && !is_event(line));
+    results.map(str::to_owned).collect()
+}
+
+/// Returns the session states that a shell has printed.
+pub fn session_states(output: &CommandOutput) -> Vec<String> {
+    let state = |event: &str| {
         let state = event.split(' ').nth(1).unwrap_or_default();
         state.trim_start_matches("state:").to_owned()
     };
-    CommandOutput {
-        results,
-        states: events.into_iter().map(state).collect(),
-        code: output.status.code(),
-        err: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    let lines = output.stdout.lines();
+    let events = lines.filter(|line| line.starts_with(EVENT_PREFIX));
+    events.map(state).collect()
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -42,9 +43,8 @@ fn scripts_pass_shellcheck() -> Result<(), SkipReason> {
         ])
         .args(&scripts)
         .current_dir(&root)
-        .output()
-        .expect("run the command");
-    let findings = String::from_utf8_lossy(&output.stdout);
+        .capture();
+    let findings = &output.stdout;
     assert!(output.status.success(), "{findings}");
     Ok(())
 }
@@ -61,9 +61,8 @@ fn list_shell_scripts(root: &Path) -> Vec<String> {
             ".ci/run",
         ])
         .current_dir(root)
-        .output()
-        .expect("run the command");
-    let names = String::from_utf8(output.stdout).expect("names of files are text");
+        .capture();
+    let names = output.expect_utf8().stdout;
     let scripts: Vec<String> = names.lines().map(str::to_owned).collect();
     assert!(!scripts.is_empty(), "no scripts in {}", root.display());
     scripts

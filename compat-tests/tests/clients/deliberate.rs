@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -82,9 +83,7 @@ fn listen_backlog_is_large() -> Result<(), SkipReason> {
     cache::require_command("ss")?;
     run_on_new_server(|server| {
         let filter = format!("sport = :{}", server.address().port());
-        let output = Command::new("ss").args(["-ltnH", &filter]).output();
-        let output = output.expect("ss can be run").stdout;
-        let line = String::from_utf8_lossy(&output).into_owned();
+        let line = Command::new("ss").args(["-ltnH", &filter]).capture().stdout;
         // For a listening socket, the third column is the backlog, which the kernel may cap.
         let limit = line.split_whitespace().nth(2);
         let limit: usize = limit.and_then(|limit| limit.parse().ok()).expect("a limit");

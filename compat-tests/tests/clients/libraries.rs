@@ -6,11 +6,12 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use compat_tests::cache;
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::programs::{
     self, command_with_timeout, compile_java, driver_source_path, find_c_library_dir, java_command,
 };
@@ -49,17 +50,14 @@ fn server_setup(work_dir: &Path) -> ServerSetup {
 
 /// Runs a client program. If it fails, panics with its output and the server's log.
 #[track_caller]
-fn assert_succeeds(server: &Server, command: &mut Command) -> Output {
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .expect("run the command");
-    let output_text = String::from_utf8_lossy(&output.stdout);
+fn assert_succeeds(server: &Server, command: &mut Command) -> CommandOutput {
+    let output = command.stdin(Stdio::null()).capture();
+    let output_text = &output.stdout;
     assert!(
         output.status.success(),
         "{command:?} exited with {}:\n{output_text}\n{}\nserver:\n{}",
         output.status,
-        String::from_utf8_lossy(&output.stderr),
+        output.stderr,
         server.read_log()
     );
     if let Some(count) = output_text
@@ -212,18 +210,16 @@ fn java_shell_commands() -> Result<(), SkipReason> {
         writeln!(input, "{command}").expect("the shell reads on");
     }
     drop(input);
-    let output = child
-        .wait_with_output()
-        .expect("wait for the child process");
-    assert_eq!(output.status.code(), Some(0));
+    let output = child.capture();
+    assert_eq!(output.code(), Some(0));
     let printed = SHELL_SCRIPT
         .iter()
         .flat_map(|(command, out, _)| out.iter().map(move |o| (*command, *o)));
-    assert_in_order(&String::from_utf8_lossy(&output.stdout), printed);
+    assert_in_order(&output.stdout, printed);
     let errors = SHELL_SCRIPT
         .iter()
         .flat_map(|(command, _, err)| err.iter().map(move |e| (*command, *e)));
-    assert_in_order(&String::from_utf8_lossy(&output.stderr), errors);
+    assert_in_order(&output.stderr, errors);
     print_line(format!("   {} commands", SHELL_SCRIPT.len()));
     Ok(())
 }
@@ -264,12 +260,11 @@ fn java_shell_one_shot() -> Result<(), SkipReason> {
             .args(["-server", &server.connect_string()])
             .args(arguments)
             .stdin(Stdio::null())
-            .output()
-            .expect("run the command");
-        let text = String::from_utf8_lossy(&output.stdout);
-        let errors = String::from_utf8_lossy(&output.stderr);
+            .capture();
+        let text = &output.stdout;
+        let errors = &output.stderr;
         assert_eq!(
-            output.status.code(),
+            output.code(),
             Some(code),
             "{arguments:?}:\n{text}\n{errors}"
         );
@@ -287,7 +282,7 @@ fn c_client_api() -> Result<(), SkipReason> {
     let libraries = find_c_library_dir(&root, "zookeeper_mt");
     let home = tempfile::tempdir().expect("create a temporary directory");
     let program = home.path().join("client_api");
-    let output = Command::new("cc")
+    Command::new("cc")
         .args([
             "-std=gnu11",
             "-Wall",
@@ -307,13 +302,8 @@ fn c_client_api() -> Result<(), SkipReason> {
             "-lzookeeper_mt",
             &format!("-Wl,-rpath,{}", libraries.display()),
         ])
-        .output()
-        .expect("run the command");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+        .capture()
+        .expect_success();
     let server = server_setup(&home.path().join("server")).start()?;
     assert_succeeds(
         &server,
@@ -339,10 +329,8 @@ fn c_shell() -> Result<(), SkipReason> {
             .arg(server.connect_string())
             .arg(format!("cmd:{command}"))
             .stdin(Stdio::null())
-            .output()
-            .expect("run the command");
-        let text =
-            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+            .capture();
+        let text = output.text();
         assert!(
             output.status.success() && text.contains(expected),
             "{command}:\n{text}"

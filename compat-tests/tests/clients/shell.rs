@@ -15,9 +15,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use compat_tests::cache;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -58,8 +59,9 @@ enum ShellInput {
     Typed(Vec<String>),
 }
 
+/// The lines that a case prints, without their run-specific parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct CommandOutput {
+struct Transcript {
     out: Vec<String>,
     err: Vec<String>,
     code: Option<i32>,
@@ -73,7 +75,7 @@ struct GoldenCase {
     input: ShellInput,
     /// The reason why Oxkeeper's output differs from that of zkCli, if it does.
     difference: Option<String>,
-    printed: CommandOutput,
+    printed: Transcript,
 }
 
 fn check_golden_file(file: &str) -> Result<(), SkipReason> {
@@ -161,7 +163,7 @@ fn session_survives_a_server_crash() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn outputs_match(kind: ServerKind, case: &GoldenCase, output: &CommandOutput) -> bool {
+fn outputs_match(kind: ServerKind, case: &GoldenCase, output: &Transcript) -> bool {
     match (kind, &case.difference) {
         (ServerKind::Oxkeeper, Some(_)) => {
             output.code == case.printed.code && !output.err.is_empty()
@@ -175,7 +177,7 @@ fn run(
     server: &Server,
     work_dir: &Path,
     input: &ShellInput,
-) -> Result<CommandOutput, SkipReason> {
+) -> Result<Transcript, SkipReason> {
     let mut args = shell_command_line(kind, work_dir)?;
     args.extend(["-server".into(), server.connect_string()]);
     if let ShellInput::Once(line) = input {
@@ -196,9 +198,7 @@ fn run(
         let _ = stdin.write_all((lines.join("\n") + "\n").as_bytes());
     }
     drop(stdin);
-    let output = child
-        .wait_with_output()
-        .expect("wait for the child process");
+    let output = child.capture();
     Ok(masked_output(&output, server, work_dir, input))
 }
 
@@ -237,13 +237,13 @@ fn zkcli_command_line(logback_config: &Path) -> Result<Vec<String>, SkipReason> 
 
 /// Returns the output with run-specific parts masked.
 fn masked_output(
-    output: &Output,
+    output: &CommandOutput,
     server: &Server,
     work_dir: &Path,
     input: &ShellInput,
-) -> CommandOutput {
-    let text = |bytes: &[u8]| {
-        String::from_utf8_lossy(bytes)
+) -> Transcript {
+    let text = |printed: &str| {
+        printed
             .replace(&server.connect_string(), "<server>")
             .replace(&*work_dir.to_string_lossy(), "<dir>")
     };
@@ -256,7 +256,7 @@ fn masked_output(
         }
         ShellInput::Typed(_) => out = normalize_reconnection(&out),
     }
-    CommandOutput {
+    Transcript {
         out: out.lines().map(mask_volatile_values).collect(),
         err: text(&output.stderr)
             .lines()
@@ -266,7 +266,7 @@ fn masked_output(
             .filter(|line| !line.starts_with("\tat "))
             .map(mask_volatile_values)
             .collect(),
-        code: output.status.code(),
+        code: output.code(),
     }
 }
 
@@ -332,7 +332,7 @@ fn parse(text: &str) -> Vec<GoldenCase> {
             && remarks.is_empty()
             && let Some(GoldenCase {
                 input: ShellInput::Typed(lines),
-                printed: CommandOutput { code: None, .. },
+                printed: Transcript { code: None, .. },
                 ..
             }) = cases.last_mut()
         {
@@ -348,7 +348,7 @@ fn parse(text: &str) -> Vec<GoldenCase> {
                     _ => ShellInput::Typed(vec![rest]),
                 },
                 difference: None,
-                printed: CommandOutput::default(),
+                printed: Transcript::default(),
             }),
             _ => {
                 let case = cases.last_mut().expect("a case begins with its input");

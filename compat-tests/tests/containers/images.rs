@@ -5,8 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Instant;
 
 use compat_tests::containers::{
-    self, CommandOutput, Container, DROP_IN_IMAGE, MINIMAL_IMAGE, engine, volume_option, wait_until,
+    self, Container, DROP_IN_IMAGE, MINIMAL_IMAGE, engine, volume_option, wait_until,
 };
+use compat_tests::output::Capture as _;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -87,17 +88,17 @@ fn official_image_commands_and_tools_work() -> Result<(), SkipReason> {
         ("head -1 /etc/ssl/certs/ca-certificates.crt", "CERTIFICATE"),
         ("ps -o user:9=,comm= 1", "zookeeper oxkeeper"),
     ] {
-        first.run_bash(script).assert_exit(0, expected);
+        first.run_bash(script).expect_exit(0, &[expected]);
     }
     first
         .exec(&["java", "org.apache.zookeeper.ZooKeeperMain"])
-        .assert_exit(127, "instead: zkCli.sh");
+        .expect_exit(127, &["instead: zkCli.sh"]);
     let shell = ["zkCli.sh", "-server", "zk", "ls", "/"];
     engine()?
         .run("shell", &[], DROP_IN_IMAGE, &shell)
         .wait_for_exit()
-        .assert_exit(0, "kept");
-    first.stop().assert_exit(0, "stopped at zxid");
+        .expect_exit(0, &["kept"]);
+    first.stop().expect_exit(0, &["stopped at zxid"]);
     assert_has_znode(&engine()?.run("zk", &volumes, MINIMAL_IMAGE, &[]), "/kept");
     assert_has_znode(
         &start(&[volumes[0], volumes[1], "--entrypoint=/docker-entrypoint.sh"])?,
@@ -117,13 +118,13 @@ fn bitnami_commands_and_paths_work() -> Result<(), SkipReason> {
     );
     first
         .exec(&["/opt/bitnami/zookeeper/bin/zkServer.sh", "status"])
-        .assert_exit(0, "Mode: standalone");
-    first.run_podman(&["restart"], &[]).assert_exit(0, "");
+        .expect_exit(0, &["Mode: standalone"]);
+    first.run_podman(&["restart"], &[]).expect_exit(0, &[]);
     assert_has_znode(&first, "/kept");
     first
         .exec(&["/opt/bitnami/scripts/zookeeper/healthcheck.sh"])
-        .assert_exit(0, "");
-    first.stop().assert_exit(0, "stopped at zxid");
+        .expect_exit(0, &[]);
+    first.stop().expect_exit(0, &["stopped at zxid"]);
 
     let script = "export ZOO_LOG_LEVEL=ERROR; exec /entrypoint.sh /run.sh";
     let second = engine()?.run(
@@ -133,7 +134,7 @@ fn bitnami_commands_and_paths_work() -> Result<(), SkipReason> {
         &["bash", "-c", script],
     );
     assert_has_znode(&second, "/kept");
-    assert!(!second.stop().text.contains("INFO"));
+    assert!(!second.stop().text().contains("INFO"));
 
     let script = "cd /opt/bitnami/scripts/zookeeper; ./setup.sh && ./healthcheck.sh";
     let idle = engine()?.run(
@@ -142,7 +143,8 @@ fn bitnami_commands_and_paths_work() -> Result<(), SkipReason> {
         DROP_IN_IMAGE,
         &["bash", "-c", script],
     );
-    idle.wait_for_exit().assert_exit(1, "probably not running");
+    idle.wait_for_exit()
+        .expect_exit(1, &["probably not running"]);
     Ok(())
 }
 
@@ -172,11 +174,11 @@ fn confluent_volumes_commands_and_health_checks_work() -> Result<(), SkipReason>
         ("oxkeeper status", 0, "Mode: standalone"),
         ("cat /etc/kafka/zookeeper.properties", 0, "clientPort=2181"),
     ] {
-        first.run_bash(script).assert_exit(code, expected);
+        first.run_bash(script).expect_exit(code, &[expected]);
     }
-    first.run_podman(&["restart"], &[]).assert_exit(0, "");
+    first.run_podman(&["restart"], &[]).expect_exit(0, &[]);
     assert_has_znode(&first, "/kept");
-    first.stop().assert_exit(0, "stopped at zxid");
+    first.stop().expect_exit(0, &["stopped at zxid"]);
 
     for script in [
         "ZOOKEEPER_SERVER_ID=1 /etc/confluent/docker/run",
@@ -190,7 +192,7 @@ fn confluent_volumes_commands_and_health_checks_work() -> Result<(), SkipReason>
         assert_eq!(container.send_request(2181, "ruok"), "imok");
         container
             .run_bash("ps -o uid= -C oxkeeper")
-            .assert_exit(0, "1000");
+            .expect_exit(0, &["1000"]);
     }
 
     // Leave only the files that Apache ZooKeeper writes.
@@ -207,7 +209,7 @@ fn confluent_volumes_commands_and_health_checks_work() -> Result<(), SkipReason>
     for option in [CONFLUENT_PORT_OPTION, &empty_log] {
         start(&[options[0], option])?
             .wait_for_exit()
-            .assert_exit(1, "is missing from /var/lib/zookeeper/log");
+            .expect_exit(1, &["is missing from /var/lib/zookeeper/log"]);
     }
     assert_has_znode(&start(&options[..2])?, "/kept");
     Ok(())
@@ -262,7 +264,7 @@ fn confluent_variables_enable_sasl_and_tls() -> Result<(), SkipReason> {
             "CN = zk",
         ),
     ] {
-        container.run_bash(script).assert_exit(code, expected);
+        container.run_bash(script).expect_exit(code, &[expected]);
     }
     Ok(())
 }
@@ -287,7 +289,7 @@ fn confluent_variables_are_never_silently_ignored() -> Result<(), SkipReason> {
             "Confluent's image: ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME",
         ),
     ] {
-        start(&options)?.wait_for_exit().assert_exit(1, named);
+        start(&options)?.wait_for_exit().expect_exit(1, &[named]);
     }
     for (options, warning) in [
         (
@@ -376,7 +378,7 @@ fn root_acl_is_set_even_if_the_first_start_is_killed() -> Result<(), SkipReason>
     assert_eq!(refused.error, NO_AUTH);
     first[0]
         .run_bash("zkCli.sh create /bob; zkCli.sh getAcl /")
-        .assert_exit(0, "'sasl,'ann");
+        .expect_exit(0, &["'sasl,'ann"]);
     Ok(())
 }
 
@@ -412,16 +414,16 @@ fn bitnami_variables_enable_client_and_quorum_tls() -> Result<(), SkipReason> {
     let key = "-Dzookeeper.ssl.keyStore.location=/certs/own.pem";
     members[0]
         .run_bash(&format!("{word} {key} zk2 3181 srvr true"))
-        .assert_exit(0, "Mode: ");
+        .expect_exit(0, &["Mode: "]);
     assert!(
         !members[0]
             .run_bash(&format!("{word} zk2 3181 srvr true"))
-            .text
+            .text()
             .contains("Mode: ")
     );
     members[0]
         .run_bash("openssl s_client -connect zk2:3888 </dev/null | grep ^subject")
-        .assert_exit(0, "CN = zk");
+        .expect_exit(0, &["CN = zk"]);
     Ok(())
 }
 
@@ -438,7 +440,7 @@ fn stray_variable_does_not_move_the_data_directory() -> Result<(), SkipReason> {
     // Mount only one of the two volumes.
     start(&[options[0], ALLOW_ANONYMOUS_OPTION])?
         .wait_for_exit()
-        .assert_exit(1, "LOG-5");
+        .expect_exit(1, &["LOG-5"]);
     Ok(())
 }
 
@@ -469,7 +471,7 @@ fn conflicting_settings_are_rejected() -> Result<(), SkipReason> {
             "--user 1001",
         ),
     ] {
-        start(options)?.wait_for_exit().assert_exit(1, advice);
+        start(options)?.wait_for_exit().expect_exit(1, &[advice]);
     }
     assert_has_znode(&start(&[&bitnami, ALLOW_ANONYMOUS_OPTION])?, "/kept");
     Ok(())
@@ -500,8 +502,8 @@ fn minimal_image_health_check_uses_the_configuration() -> Result<(), SkipReason>
     wait_until("it serves", || {
         container.send_request(2999, "srvr").contains("Mode: ")
     });
-    check(&container).assert_exit(0, "");
-    container.exec(&["sh"]).assert_exit(127, "not found");
+    check(&container).expect_exit(0, &[]);
+    container.exec(&["sh"]).expect_exit(127, &["not found"]);
 
     let lonely = ["--env=ZOO_SERVERS=server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181"];
     let container = engine()?.run("zk1", &lonely, MINIMAL_IMAGE, &[]);
@@ -510,7 +512,7 @@ fn minimal_image_health_check_uses_the_configuration() -> Result<(), SkipReason>
             .send_request(2181, "srvr")
             .contains("not currently serving")
     });
-    check(&container).assert_exit(1, "");
+    check(&container).expect_exit(1, &[]);
     Ok(())
 }
 
@@ -524,8 +526,12 @@ fn both_images_carry_the_license_notices() -> Result<(), SkipReason> {
         ] {
             let copy = copies.path().join(file);
             let source = format!("{}:/usr/share/doc/oxkeeper/{file}", container.ip);
-            CommandOutput::capture(engine()?.podman_command().args(["cp", &source]).arg(&copy))
-                .assert_exit(0, "");
+            engine()?
+                .podman_command()
+                .args(["cp", &source])
+                .arg(&copy)
+                .capture()
+                .expect_exit(0, &[]);
             assert!(
                 fs::read_to_string(copy)
                     .expect("read the file")
@@ -553,13 +559,11 @@ fn both_images_start_and_serve() -> Result<(), SkipReason> {
         });
         times.sort_unstable();
         let (all, podman) = times[2];
-        let size = CommandOutput::capture(engine.podman_command().args([
-            "image",
-            "inspect",
-            "--format={{.Size}}",
-            image,
-        ]))
-        .text;
+        let size = engine
+            .podman_command()
+            .args(["image", "inspect", "--format={{.Size}}", image])
+            .capture()
+            .text();
         print_line(format!(
             "   {image} {options:?}: {} bytes; first write after {all} ms, {podman} of them in `podman run`",
             size.trim()

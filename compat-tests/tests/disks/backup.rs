@@ -15,9 +15,10 @@ use std::time::{Duration, Instant};
 use compat_tests::cache;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::load::WriteLoad;
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
-use compat_tests::programs::{expect_failure, expect_success, run_oxkeeper};
-use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::programs::{expect_failure, expect_success, oxkeeper_command, run_oxkeeper};
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree;
@@ -55,11 +56,11 @@ struct BackupManifest {
 impl BackupManifest {
     #[track_caller]
     fn read_from_backup(backup: &str) -> Self {
-        let read = Command::new("tar")
+        let text = Command::new("tar")
             .args(["-xOf", backup, "oxkeeper-backup.json"])
-            .output();
-        let text = read.expect("tar can be run").stdout;
-        let json: serde_json::Value = serde_json::from_slice(&text).expect("parse the JSON");
+            .capture()
+            .stdout;
+        let json: serde_json::Value = serde_json::from_str(&text).expect("parse the JSON");
         let text = |key: &str| json[key].as_str().expect("a string").to_owned();
         let zxid = i64::from_str_radix(&text("zxid")[2..], 16);
         Self {
@@ -78,7 +79,7 @@ impl BackupManifest {
             let args = [
                 "log", "dump", data_dir, "--json", "--from", &zxid, "--to", &zxid,
             ];
-            let lines = String::from_utf8_lossy(&run_oxkeeper(&args).stdout).into_owned();
+            let lines = run_oxkeeper(&args).stdout;
             let mut lines = lines.lines().map(|line| {
                 serde_json::from_str::<serde_json::Value>(line).expect("one JSON object per line")
             });
@@ -295,14 +296,12 @@ fn backup_with_quorum_tls_and_sasl() -> Result<(), SkipReason> {
 
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
     let back_up = |args: &[&str]| {
-        let run = Command::new(oxkeeper_binary())
-            .args(["backup", &config])
+        let run = oxkeeper_command(&["backup", &config])
             .args(args)
             .env("SERVER_JVMFLAGS", plan.property_flags())
-            .output();
-        let run = run.expect("run the binary");
+            .capture();
         assert!(run.status.success(), "{run:?}");
-        String::from_utf8(run.stdout).expect("text")
+        run.expect_utf8().stdout
     };
     back_up(&[&monday]);
     client.create("/tuesday", b"", 0);
@@ -484,8 +483,7 @@ fn check_interrupted_backup(work_dir: &Path) {
     let dir = work_dir.join("interrupted");
     fs::create_dir(&dir).expect("create the directory");
     let file = dir.join("backup.tar").display().to_string();
-    let mut child = Command::new(oxkeeper_binary())
-        .args(["backup", &address, &file])
+    let mut child = oxkeeper_command(&["backup", &address, &file])
         .spawn()
         .expect("spawn the process");
     let _connection = listener.accept().expect("accept a connection");

@@ -6,18 +6,19 @@ mod mock_keeper;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::{fs, thread};
 
 use compat_tests::ensemble::EnsembleBuilder;
-use compat_tests::programs::{assert_succeeds, expect_failure, run_oxkeeper};
+use compat_tests::output::CommandOutput;
+use compat_tests::programs::{
+    assert_succeeds, expect_failure, expect_success_with_stderr, run_oxkeeper,
+};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree;
 use compat_tests::wire::{AclEntry, Client, JuteWriter, OPEN_ACL, op};
-
-use crate::disks::export::expect_success;
 
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
@@ -89,7 +90,8 @@ fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
     let mut ensemble = EnsembleBuilder::with_voters(&kinds).write_configs(home.path());
     let copy = home.path().join("copy");
     let to = copy.display().to_string();
-    let (summary, _) = expect_success(&["copy", &source.connect_string(), "--to", &to, "--json"]);
+    let (summary, _) =
+        expect_success_with_stderr(&["copy", &source.connect_string(), "--to", &to, "--json"]);
     let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
     assert_eq!(summary["znodes"], expected.len() + 1);
     for sid in ensemble.server_ids() {
@@ -116,7 +118,11 @@ fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
 
 /// Copies `server` through a proxy, which calls `interfere` before it forwards the first read of
 /// `/z/last`.
-fn copy_with_interference(server: SocketAddr, to: &Path, interfere: fn(&mut Client)) -> Output {
+fn copy_with_interference(
+    server: SocketAddr,
+    to: &Path,
+    interfere: fn(&mut Client),
+) -> CommandOutput {
     copy_through_proxy(server, to, move |pass| {
         if pass == 1 {
             interfere(&mut Client::connect(server));
@@ -129,7 +135,7 @@ fn copy_through_proxy(
     server: SocketAddr,
     to: &Path,
     interfere: impl Fn(u32) + Send + 'static,
-) -> Output {
+) -> CommandOutput {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let proxy = listener.local_addr().expect("an address").to_string();
     let forwarder = thread::spawn(move || -> io::Result<bool> {
@@ -180,10 +186,10 @@ fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
     let to = home.path().join("copy");
     for (change, path) in changes {
         let output = copy_with_interference(source.address(), &to, change);
-        let printed = String::from_utf8_lossy(&output.stderr);
+        let printed = &output.stderr;
         let expected = format!("changed during the copy, at {path}");
         assert!(printed.contains(&expected), "{path} {printed}");
-        assert!(output.status.code() == Some(1) && !to.exists());
+        assert!(output.code() == Some(1) && !to.exists());
     }
     client.create("/z/last", b"", 0);
     let address = source.address();
@@ -198,7 +204,7 @@ fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
             }
             client.close();
         });
-        let printed = String::from_utf8_lossy(&output.stderr);
+        let printed = &output.stderr;
         assert!(printed.contains(message), "{printed}");
         let is_copied = writing_pass == 0;
         assert_eq!(
@@ -209,7 +215,7 @@ fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
     fs::remove_dir_all(&to).expect("remove the copy");
     client.create("/z/lock-", b"", EPHEMERAL_SEQUENTIAL);
     let output = copy_with_interference(source.address(), &to, |_| {});
-    let printed = String::from_utf8_lossy(&output.stderr);
+    let printed = &output.stderr;
     assert!(output.status.success(), "{printed}");
     assert!(printed.contains("skipped 1 ephemeral znode."), "{printed}");
     Ok(())
@@ -236,7 +242,7 @@ fn unreadable_source_or_used_destination_is_refused() -> Result<(), SkipReason> 
     }
     fs::write(&credentials, "ann:secret\n").expect("write the file");
     let command = [&command[..], &["--digest-auth-file", &credentials]].concat();
-    expect_success(&command);
+    expect_success_with_stderr(&command);
     assert!(expect_failure(&command).contains("already contains data"));
     let printed = expect_failure(&["copy", &address, "--to", &path("new/version-2/")]);
     assert!(printed.contains("use its parent"), "{printed}");

@@ -5,10 +5,11 @@ mod inputs;
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use compat_tests::programs::{expect_failure, run_oxkeeper};
-use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::programs::{
+    expect_failure, expect_success_with_stderr, oxkeeper_command, run_oxkeeper,
+};
+use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
@@ -39,28 +40,6 @@ fn server_setup(kind: ServerKind, work_dir: &Path) -> ServerSetup {
         .with_property("zookeeper.extendedTypesEnabled", "true")
         .with_property("zookeeper.forceSync", "no")
         .with_property("znode.container.checkIntervalMs", "600000")
-}
-
-/// Runs a command that must succeed, and returns its stdout and stderr.
-#[track_caller]
-pub(crate) fn expect_success(args: &[&str]) -> (String, String) {
-    let output = run_oxkeeper(args);
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
-    let (out, errors) = (text(output.stdout), text(output.stderr));
-    assert!(output.status.success(), "{args:?}: {out}{errors}");
-    (out, errors)
-}
-
-/// Runs a command that must exit with `code` and print all `fragments`, and returns its output.
-#[track_caller]
-pub(crate) fn expect_exit(args: &[&str], code: i32, fragments: &[&str]) -> String {
-    let output = run_oxkeeper(args);
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
-    for fragment in fragments {
-        assert!(text.contains(fragment), "{fragment:?} is not in: {text}");
-    }
-    text
 }
 
 /// Creates znodes whose names and data need escaping.
@@ -121,7 +100,7 @@ fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
     let mut owner = Client::connect(apache.address());
     owner.create("/app/lock", b"", 1);
     let (from, to) = (apache.address().to_string(), ours.address().to_string());
-    let (text, printed) = expect_success(&["export", &from, "/app"]);
+    let (text, printed) = expect_success_with_stderr(&["export", &from, "/app"]);
     assert!(printed.contains("skipped 1 ephemeral znode,"), "{printed}");
     owner.close();
 
@@ -129,7 +108,7 @@ fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
     let file = home.path().join("app.txt");
     fs::write(&file, format!("\u{feff}{}", text.replace('\n', "\r\n"))).expect("write the file");
     let file = file.to_str().expect("the path is valid UTF-8");
-    let (shown, _) = expect_success(&["import", file, &to]);
+    let (shown, _) = expect_success_with_stderr(&["import", file, &to]);
     assert!(
         shown.contains("Planned 7 changes in 2 transactions."),
         "{shown}"
@@ -139,13 +118,13 @@ fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
         [],
         "nothing may change without --yes"
     );
-    let (done, _) = expect_success(&["import", file, &to, "--yes"]);
+    let (done, _) = expect_success_with_stderr(&["import", file, &to, "--yes"]);
     assert!(done.contains("Applied 7 changes"), "{done}");
     assert_znodes_equal(&read_app_znodes(&apache), &read_app_znodes(&ours), "");
-    assert_eq!(expect_success(&["export", &to, "/app"]).0, text);
+    assert_eq!(expect_success_with_stderr(&["export", &to, "/app"]).0, text);
 
     // Import under another path of the first server, and then import a modified file.
-    expect_success(&["import", file, &from, "--under", "/copy/of", "--yes"]);
+    expect_success_with_stderr(&["import", file, &from, "--under", "/copy/of", "--yes"]);
     let copied = read_app_znodes(&apache);
     let (copy, app): (Vec<_>, Vec<_>) = copied
         .into_iter()
@@ -153,7 +132,7 @@ fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
     assert_znodes_equal(&app, &copy, "/copy/of");
     let changed = text.replace("no line end", "another text");
     fs::write(file, changed.replace("/app/null\nnull\n", "/app/new\n")).expect("write the file");
-    let (done, _) = expect_success(&["import", file, &from, "--yes"]);
+    let (done, _) = expect_success_with_stderr(&["import", file, &from, "--yes"]);
     for line in [
         "set    /app/a bü\\\\  \"another text\", currently \"no line end\"\n",
         "create /app/new \"\"\n",
@@ -162,7 +141,7 @@ fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
     ] {
         assert!(done.contains(line), "{line} is not in:\n{done}");
     }
-    let (again, _) = expect_success(&["import", file, &from]);
+    let (again, _) = expect_success_with_stderr(&["import", file, &from]);
     assert_eq!(again, "No changes are needed.\n");
     apache.kill();
     ours.kill();
@@ -175,10 +154,10 @@ fn directory_export_matches_live_export() -> Result<(), SkipReason> {
     let server = setup.start()?;
     create_test_znodes(&server);
     let address = server.address().to_string();
-    let (text, _) = expect_success(&["export", &address, "/app"]);
+    let (text, _) = expect_success_with_stderr(&["export", &address, "/app"]);
     let data = setup.config_value("dataDir").expect("dataDir is set");
     assert_eq!(
-        expect_success(&["export", data, "/app"]),
+        expect_success_with_stderr(&["export", data, "/app"]),
         (text, String::new())
     );
 
@@ -192,11 +171,11 @@ fn directory_export_matches_live_export() -> Result<(), SkipReason> {
     );
     client.close();
     let file = home.path().join("app.txt").display().to_string();
-    expect_success(&["export", data, "/app", "--to", &file]);
+    expect_success_with_stderr(&["export", data, "/app", "--to", &file]);
     let text = fs::read_to_string(&file).expect("read the file");
     assert!(text.contains("/app/c\ncontainer\n") && text.contains("/app/t\nttl 90000000\n"));
-    expect_success(&["import", &file, &address, "--under", "/copy", "--yes"]);
-    let (copy, _) = expect_success(&["export", data, "/copy/app", "--to", &file]);
+    expect_success_with_stderr(&["import", &file, &address, "--under", "/copy", "--yes"]);
+    let (copy, _) = expect_success_with_stderr(&["export", data, "/copy/app", "--to", &file]);
     assert_eq!(copy, "");
     let copy = fs::read_to_string(&file).expect("read the file");
     assert_eq!(copy.replace("/copy", ""), text);
@@ -221,8 +200,9 @@ fn many_and_large_znodes_round_trip() -> Result<(), SkipReason> {
     let before = read_app_znodes(&server);
     let address = server.address().to_string();
     let file = home.path().join("app.txt").display().to_string();
-    expect_success(&["export", &address, "/app", "--to", &file]);
-    let (done, _) = expect_success(&["import", &file, &address, "--under", "/copy", "--yes"]);
+    expect_success_with_stderr(&["export", &address, "/app", "--to", &file]);
+    let (done, _) =
+        expect_success_with_stderr(&["import", &file, &address, "--under", "/copy", "--yes"]);
     assert!(done.contains("Applied 2022 changes in "), "{done}");
     let after = read_app_znodes(&server);
     let copy: Vec<_> = after
@@ -233,12 +213,11 @@ fn many_and_large_znodes_round_trip() -> Result<(), SkipReason> {
     // With --yes, the import completes even if stdout is closed.
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let unread = Command::new(oxkeeper_binary())
-        .args(["import", &file, &address, "--under", "/unread", "--yes"])
+    let unread = oxkeeper_command(&["import", &file, &address, "--under", "/unread", "--yes"])
         .stdout(writer)
         .status();
     assert!(unread.expect("run the binary").success());
-    let (left, _) = expect_success(&["import", &file, &address, "--under", "/unread"]);
+    let (left, _) = expect_success_with_stderr(&["import", &file, &address, "--under", "/unread"]);
     assert!(left.contains("No changes are needed"), "{left}");
     server.kill();
     Ok(())
@@ -256,9 +235,12 @@ fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
     }
     client.close();
     let address = server.address().to_string();
-    let (text, _) = expect_success(&["export", &address, "/app"]);
+    let (text, _) = expect_success_with_stderr(&["export", &address, "/app"]);
     let data = setup.config_value("dataDir").expect("dataDir is set");
-    assert_eq!(expect_success(&["export", data, "/app"]).0, text);
+    assert_eq!(
+        expect_success_with_stderr(&["export", data, "/app"]).0,
+        text
+    );
 
     let file = home.path().join("app.txt").display().to_string();
     let version_1 = "oxkeeper export 1\n\n/app\n\nend\n".to_owned();
@@ -275,7 +257,7 @@ fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
         ),
     ] {
         fs::write(&file, text).expect("write the file");
-        let (plan, _) = expect_success(&["import", &file, &address]);
+        let (plan, _) = expect_success_with_stderr(&["import", &file, &address]);
         assert_eq!(plan.contains(line), is_printed, "{plan}");
     }
     let restricted = text.replace("sequence 20", "sequence 20\nacl world:anyone:ra");
@@ -290,8 +272,8 @@ fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
     ] {
         fs::write(&file, text).expect("write the file");
         let output = run_oxkeeper(&["import", &file, &address, "--under", under, "--yes"]);
-        let printed = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{under}: {printed}");
+        let printed = &output.stderr;
+        assert_eq!(output.code(), Some(code), "{under}: {printed}");
         assert!(printed.contains(warning), "{under}: {printed}");
         assert_eq!(printed.is_empty(), warning.is_empty(), "{under}: {printed}");
         let prefix = format!("{under}/app/n-");
@@ -299,7 +281,7 @@ fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
         assert_eq!(created, format!("{prefix}{next:010}"));
     }
     // A new export replaces one in the old format.
-    expect_success(&["export", &address, "/app", "--to", &file]);
+    expect_success_with_stderr(&["export", &address, "/app", "--to", &file]);
     assert_eq!(fs::read_to_string(&file).expect("read the file"), text);
     server.kill();
     Ok(())
@@ -313,8 +295,10 @@ fn json_summary_is_separate_from_the_export() -> Result<(), SkipReason> {
     client.create("/app/lock", b"", 1);
     let address = server.address().to_string();
     let file = home.path().join("app.txt").display().to_string();
-    let (summary, errors) = expect_success(&["export", &address, "/app", "--json", "--to", &file]);
-    let (text, streamed_summary) = expect_success(&["export", &address, "/app", "--json"]);
+    let (summary, errors) =
+        expect_success_with_stderr(&["export", &address, "/app", "--json", "--to", &file]);
+    let (text, streamed_summary) =
+        expect_success_with_stderr(&["export", &address, "/app", "--json"]);
     assert_eq!(errors, "");
     assert_eq!(fs::read_to_string(&file).expect("read the file"), text);
     for (summary, file) in [(summary, Some(&file)), (streamed_summary, None)] {
@@ -336,7 +320,7 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
     let before = read_app_znodes(&server);
     let address = server.address().to_string();
     let file = home.path().join("app.txt").display().to_string();
-    let (text, _) = expect_success(&["export", &address, "/app"]);
+    let (text, _) = expect_success_with_stderr(&["export", &address, "/app"]);
     let import = |text: &str| {
         fs::write(&file, text).expect("write the file");
         expect_failure(&["import", &file, &address, "--yes"])

@@ -7,6 +7,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::output::Capture as _;
+use compat_tests::programs::oxkeeper_command;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -52,8 +54,7 @@ fn run_on_config(ensemble: &Ensemble, sid: ServerId, arguments: &[&str]) {
     command
         .args(arguments)
         .arg(ensemble.home_dir(sid).join("zoo.cfg"));
-    let output = command.output().expect("run oxkeeper");
-    assert!(output.status.success(), "{output:?}");
+    command.capture().expect_success();
 }
 
 fn request_lasts_until_the_member_joins() -> Result<(), SkipReason> {
@@ -127,9 +128,8 @@ fn repair_keeps_java_env() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     for (sid, is_allowed) in [(1, false), (2, true)] {
         let server = ensemble.client_address(sid).to_string();
-        let mut shell = Command::new(oxkeeper_binary());
-        shell.args(["shell", "-server", &server, "get", "/kept"]);
-        let output = shell.output().expect("run the shell");
+        let mut shell = oxkeeper_command(&["shell", "-server", &server, "get", "/kept"]);
+        let output = shell.capture();
         assert_eq!(output.status.success(), is_allowed, "{output:?}");
     }
     Ok(())

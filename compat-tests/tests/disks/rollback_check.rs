@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::tracer::{self, AttachedTracer, FaultInjection, SyscallFault};
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{assert_succeeds, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
@@ -41,13 +42,7 @@ fn check_command(home: &Path) -> Command {
 /// Asserts the exit code and a part of the output, and returns the output.
 #[track_caller]
 fn assert_verdict(command: &mut Command, code: i32, expected: &str) -> String {
-    let output = command.output().expect("run oxkeeper");
-    let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-    assert!(
-        output.status.code() == Some(code) && text.contains(expected),
-        "{text}"
-    );
-    text
+    command.capture().expect_exit(code, &[expected])
 }
 
 fn read_files(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::output::Capture as _;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -37,8 +38,8 @@ fn gather_in_each_state(telegraf: &Path, kind: ServerKind) -> Result<[Gathered; 
     let gather = |index: usize| {
         let output = Command::new(telegraf)
             .arg(addresses[index].to_string())
-            .output();
-        serde_json::from_slice(&output.expect("run the command").stdout).expect("parse the JSON")
+            .capture();
+        serde_json::from_str(&output.stdout).expect("parse the JSON")
     };
     let (from_leader, from_follower) = (gather(0), gather(1));
     ensemble.kill(leader);

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use compat_tests::cache;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::http::{HttpResponse, send_raw_request, send_request};
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
@@ -110,9 +111,8 @@ fn pages_pass_type_check_and_lint() -> Result<(), SkipReason> {
             .arg(prepare_workspace.path().join("node_modules").join(program))
             .args(arguments)
             .current_dir(prepare_workspace.path())
-            .output()
-            .expect("run the command");
-        let printed = String::from_utf8_lossy(&output.stdout);
+            .capture();
+        let printed = &output.stdout;
         assert!(output.status.success(), "{program}:\n{printed}");
     }
     Ok(())

@@ -18,6 +18,7 @@ use std::time::Duration;
 use compat_tests::cache;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::http::loopback_address;
+use compat_tests::output::Capture as _;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::ports::ReservedPort;
 use compat_tests::prometheus::PrometheusProcess;
@@ -243,12 +244,11 @@ fn election_alerts_ignore_only_routine_restarts() -> Result<(), SkipReason> {
 
 fn every_expression_returns_series() -> Result<(), SkipReason> {
     let programs = cache::prometheus_bin_dir()?;
-    let checked = Command::new(programs.join("promtool"))
+    Command::new(programs.join("promtool"))
         .args(["check", "rules"])
         .arg(cache::repository_root().join("docs/monitoring/alerts.yml"))
-        .output()
-        .expect("run the command");
-    assert!(checked.status.success(), "{checked:?}");
+        .capture()
+        .expect_success();
 
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (ensemble, mut jobs, _ports) = start_oxkeeper(home.path())?;

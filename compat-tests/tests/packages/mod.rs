@@ -14,6 +14,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{
     ClientProgram, assert_succeeds, command_with_timeout, driver_source_path,
 };
@@ -166,10 +167,10 @@ fn unpacked_tarball_serves_from_any_directory() -> Result<(), SkipReason> {
         &mut script("zkCli.sh"),
     );
     let java = |arguments: &[&str]| {
-        let output = Command::new(top.join("java/bin/java"))
+        Command::new(top.join("java/bin/java"))
             .args(arguments)
-            .output();
-        String::from_utf8_lossy(&output.expect("run the stand-in").stderr).into_owned()
+            .capture()
+            .stderr
     };
     let advice = java(&["-version"]);
     assert!(advice.contains("/java' --java-home"), "{advice}");
@@ -224,11 +225,11 @@ fn allocator_settings_are_built_in() -> Result<(), SkipReason> {
     version
         .arg("version")
         .env("_RJEM_MALLOC_CONF", "confirm_conf:true");
-    let output_text = version.output().expect("run the command").stderr;
+    let output_text = version.capture().stderr;
     if output_text.is_empty() {
         return Err(SkipReason("the server is built without jemalloc".into()));
     }
-    let output_text = String::from_utf8_lossy(&output_text);
+
     assert!(
         output_text.contains("variable malloc_conf): \"dirty_decay_ms:1000,"),
         "{output_text}"

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
 use compat_tests::ensemble::{ClientPorts, Ensemble, wait_for};
+use compat_tests::output::CommandOutput;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, op, set_data_body};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use super::outcome::Outcome;
 use super::tables::{Row, Situation};
 use crate::ensembles::console::cluster_commands::{connect, plan};
 
@@ -117,7 +117,7 @@ impl<'a> Installation<'a> {
     }
 
     /// Runs a row in an empty directory. If no server is running, its changes are then undone.
-    pub(super) fn run(&self, row: &Row) -> Result<Outcome, SkipReason> {
+    pub(super) fn run(&self, row: &Row) -> Result<CommandOutput, SkipReason> {
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let prefix = if row.stop_after.is_some() {
             "exec "
@@ -237,11 +237,15 @@ impl Drop for ProcessGroup {
     }
 }
 
-fn run_to_completion(shell: &mut Command, dir: &Path, row: &Row) -> Outcome {
+fn run_to_completion(shell: &mut Command, dir: &Path, row: &Row) -> CommandOutput {
     let create = |name| File::create(dir.join(name)).expect("create the file");
-    let read = |name| {
-        let bytes = fs::read(dir.join(name)).expect("read the file");
-        String::from_utf8_lossy(&bytes).into_owned()
+    let read = |name| fs::read(dir.join(name)).expect("read the file");
+    let collect = |status| {
+        CommandOutput::from(Output {
+            status,
+            stdout: read("stdout"),
+            stderr: read("stderr"),
+        })
     };
     shell.current_dir(dir).process_group(0);
     shell.stdout(create("stdout")).stderr(create("stderr"));
@@ -249,17 +253,12 @@ fn run_to_completion(shell: &mut Command, dir: &Path, row: &Row) -> Outcome {
     let mut stop_after = row.stop_after.as_deref();
     let status = wait_for(&row.command, || {
         if stop_after
-            .take_if(|text| (read("stdout") + &read("stderr")).contains(*text))
+            .take_if(|text| collect(ExitStatus::default()).text().contains(*text))
             .is_some()
         {
             kill_process(Pid::from_child(&group.0), Signal::TERM).expect("signal the command");
         }
         group.0.try_wait().expect("poll the command")
     });
-    let code = status.code().or(status.signal().map(|signal| 128 + signal));
-    Outcome {
-        code: code.expect("an exit code or a signal"),
-        stdout: read("stdout"),
-        stderr: read("stderr"),
-    }
+    collect(status)
 }

@@ -13,13 +13,13 @@ use std::process::Command;
 use std::{env, thread};
 
 use compat_tests::cache::repository_root;
+use compat_tests::output::CommandOutput;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 
 use installation::{Installation, Release};
-use outcome::Outcome;
 use tables::{Row, Situation};
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -75,7 +75,7 @@ fn run_rows(
     release: &Release,
     situation: Situation,
     rows: &[Row],
-) -> Result<Vec<Outcome>, SkipReason> {
+) -> Result<Vec<CommandOutput>, SkipReason> {
     let installation = Installation::create(release, situation)?;
     rows.iter().map(|row| installation.run(row)).collect()
 }
@@ -84,8 +84,8 @@ fn run_rows(
 fn find_problems(
     situation: Situation,
     rows: &[Row],
-    before: &[Outcome],
-    after: &[Outcome],
+    before: &[CommandOutput],
+    after: &[CommandOutput],
 ) -> Vec<String> {
     let name = situation.name();
     let mut intended = tables::read_intended_differences();
@@ -94,13 +94,14 @@ fn find_problems(
     let mut problems = Vec::new();
     for ((row, before), after) in rows.iter().zip(before).zip(after) {
         let command = &row.command;
-        if after.is_usage_error() {
+        if outcome::is_usage_error(after) {
             problems.push(format!("invalid row: {name} | {command}: {}", after.stderr));
         }
-        let mut unlisted = before.compare(after);
+        let mut unlisted = outcome::compare(before, after);
         unused.retain(|entry| !unlisted.iter().any(|found| entry.matches(command, found)));
         unlisted.retain(|found| !intended.iter().any(|entry| entry.matches(command, found)));
         if !unlisted.is_empty() || env::var_os("OX_SHOW_OUTPUT").is_some() {
+            let [before, after] = [before, after].map(outcome::summarize);
             print_line(format!("$ {command}\nprevious: {before}\ncurrent: {after}"));
         }
         problems.extend(

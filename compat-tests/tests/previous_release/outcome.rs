@@ -1,99 +1,99 @@
 //! Compares the parts of a command's result that do not depend on times, ports or IDs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::os::unix::process::ExitStatusExt as _;
 
+use compat_tests::output::CommandOutput;
 use compat_tests::suite::SkipReason;
 use serde_json::Value;
 
 /// The kinds of events that only a busy machine causes.
 const TIMING_EVENTS: [&str; 2] = ["paused", "slow-sync"];
 
-pub(super) struct Outcome {
-    /// The exit code, or 128 plus the number of a signal.
-    pub(super) code: i32,
-    pub(super) stdout: String,
-    pub(super) stderr: String,
-}
-
 /// The field names of the JSON objects at each path, such as `.members[]`.
 type Fields = BTreeMap<String, BTreeSet<String>>;
 
-impl Outcome {
-    /// Returns whether the command line itself was rejected, so that a comparison shows nothing.
-    pub(super) fn is_usage_error(&self) -> bool {
-        matches!(self.code, 126 | 127) || self.stderr.contains("Usage:")
-    }
-
-    /// Describes each difference from `self` to `after`.
-    pub(super) fn compare(&self, after: &Self) -> Vec<String> {
-        let mut found = Vec::new();
-        if self.code != after.code {
-            found.push(format!("exit code {} became {}", self.code, after.code));
-        }
-        match (self.stderr.is_empty(), after.stderr.is_empty()) {
-            (true, false) => found.push("standard error is no longer empty".to_owned()),
-            (false, true) => found.push("standard error is now empty".to_owned()),
-            _ => {}
-        }
-        found.extend(compare_fields(&self.json_fields(), &after.json_fields()));
-        let [old, new] = [self, after].map(Self::table_headers);
-        for index in 0..old.len().max(new.len()) {
-            let [old, new] =
-                [&old, &new].map(|headers| headers.get(index).map_or("", String::as_str));
-            if old != new {
-                found.push(format!("columns [{old}] became [{new}]"));
-            }
-        }
-        found
-    }
-
-    fn json_fields(&self) -> Fields {
-        let mut fields = Fields::from([(String::new(), BTreeSet::new())]);
-        // Some commands print their summary to standard error, because standard output has the data.
-        for text in [&self.stdout, &self.stderr] {
-            let values = match serde_json::from_str(text) {
-                Ok(document) => vec![document],
-                Err(_) => text
-                    .lines()
-                    .flat_map(serde_json::from_str::<Value>)
-                    .collect(),
-            };
-            for value in &values {
-                collect_fields("", value, &mut fields);
-            }
-        }
-        fields
-    }
-
-    /// Returns the columns of each table. A header has only capitals, and two spaces between columns.
-    fn table_headers(&self) -> Vec<String> {
-        let is_heading = |cell: &&str| {
-            cell.starts_with(|first: char| first.is_ascii_uppercase())
-                && !cell.contains(|other: char| other.is_lowercase() || other.is_ascii_digit())
-        };
-        let parse = |line: &str| {
-            let cells = line
-                .split("  ")
-                .map(str::trim)
-                .filter(|cell| !cell.is_empty());
-            let cells: Vec<_> = cells.collect();
-            (1 < cells.len() && cells.iter().all(is_heading)).then(|| cells.join(", "))
-        };
-        self.stdout.lines().filter_map(parse).collect()
-    }
+/// Returns whether the command line itself was rejected, so that a comparison shows nothing.
+pub(super) fn is_usage_error(output: &CommandOutput) -> bool {
+    matches!(exit_code(output), 126 | 127) || output.stderr.contains("Usage:")
 }
 
-impl fmt::Display for Outcome {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "exit code {}", self.code)?;
-        for (stream, text) in [("stdout", &self.stdout), ("stderr", &self.stderr)] {
-            for line in text.lines().take(20) {
-                write!(out, "\n    {stream}: {line:.300}")?;
-            }
-        }
-        Ok(())
+/// Describes each difference from `before` to `after`.
+pub(super) fn compare(before: &CommandOutput, after: &CommandOutput) -> Vec<String> {
+    let mut found = Vec::new();
+    if exit_code(before) != exit_code(after) {
+        found.push(format!(
+            "exit code {} became {}",
+            exit_code(before),
+            exit_code(after)
+        ));
     }
+    match (before.stderr.is_empty(), after.stderr.is_empty()) {
+        (true, false) => found.push("standard error is no longer empty".to_owned()),
+        (false, true) => found.push("standard error is now empty".to_owned()),
+        _ => {}
+    }
+    found.extend(compare_fields(&json_fields(before), &json_fields(after)));
+    let [old, new] = [before, after].map(table_headers);
+    for index in 0..old.len().max(new.len()) {
+        let [old, new] = [&old, &new].map(|headers| headers.get(index).map_or("", String::as_str));
+        if old != new {
+            found.push(format!("columns [{old}] became [{new}]"));
+        }
+    }
+    found
+}
+
+fn json_fields(output: &CommandOutput) -> Fields {
+    let mut fields = Fields::from([(String::new(), BTreeSet::new())]);
+    // Some commands print their summary to standard error, because standard output has the data.
+    for text in [&output.stdout, &output.stderr] {
+        let values = match serde_json::from_str(text) {
+            Ok(document) => vec![document],
+            Err(_) => text
+                .lines()
+                .flat_map(serde_json::from_str::<Value>)
+                .collect(),
+        };
+        for value in &values {
+            collect_fields("", value, &mut fields);
+        }
+    }
+    fields
+}
+
+/// Returns the columns of each table. A header has only capitals, and two spaces between columns.
+fn table_headers(output: &CommandOutput) -> Vec<String> {
+    let is_heading = |cell: &&str| {
+        cell.starts_with(|first: char| first.is_ascii_uppercase())
+            && !cell.contains(|other: char| other.is_lowercase() || other.is_ascii_digit())
+    };
+    let parse = |line: &str| {
+        let cells = line
+            .split("  ")
+            .map(str::trim)
+            .filter(|cell| !cell.is_empty());
+        let cells: Vec<_> = cells.collect();
+        (1 < cells.len() && cells.iter().all(is_heading)).then(|| cells.join(", "))
+    };
+    output.stdout.lines().filter_map(parse).collect()
+}
+
+/// Returns the exit code and the first lines of both streams.
+pub(super) fn summarize(output: &CommandOutput) -> String {
+    let mut summary = format!("exit code {}", exit_code(output));
+    for (stream, text) in [("stdout", &output.stdout), ("stderr", &output.stderr)] {
+        for line in text.lines().take(20) {
+            summary += &format!("\n    {stream}: {line:.300}");
+        }
+    }
+    summary
+}
+
+/// Returns the exit code, or 128 plus the number of a signal.
+fn exit_code(output: &CommandOutput) -> i32 {
+    let signal = output.status.signal().map(|signal| 128 + signal);
+    output.code().or(signal).expect("an exit code or a signal")
 }
 
 fn collect_fields(path: &str, value: &Value, fields: &mut Fields) {
@@ -133,17 +133,9 @@ fn compare_fields(before: &Fields, after: &Fields) -> Vec<String> {
     found
 }
 
-fn outcome(code: i32, stdout: &str, stderr: &str) -> Outcome {
-    Outcome {
-        code,
-        stdout: stdout.to_owned(),
-        stderr: stderr.to_owned(),
-    }
-}
-
 pub(super) fn changed_shapes_are_reported() -> Result<(), SkipReason> {
-    let before = outcome(0, "ID  LAST OP\n1   PING\n{\"a\":[{\"b\":1}]}", "");
-    let after = outcome(
+    let before = CommandOutput::new(0, "ID  LAST OP\n1   PING\n{\"a\":[{\"b\":1}]}", "");
+    let after = CommandOutput::new(
         3,
         "ID  N  LAST OP\n1   2  PING\n{\"a\":[{\"c\":1}]}",
         "note",
@@ -155,17 +147,17 @@ pub(super) fn changed_shapes_are_reported() -> Result<(), SkipReason> {
         "added JSON field .a[].c",
         "columns [ID, LAST OP] became [ID, N, LAST OP]",
     ];
-    assert_eq!(before.compare(&after), expected);
+    assert_eq!(compare(&before, &after), expected);
     let expected = ["removed JSON field .a", "columns [ID, LAST OP] became []"];
-    assert_eq!(before.compare(&outcome(0, "", "")), expected);
+    assert_eq!(compare(&before, &CommandOutput::new(0, "", "")), expected);
     Ok(())
 }
 
 pub(super) fn changed_values_are_not_reported() -> Result<(), SkipReason> {
     let before = r#"{"a":[{"b":1}],"c":null,"events":[{"kind":"serving"}]}"#;
     let after = r#"{"a":[],"c":{"d":1},"events":[{"kind":"serving"},{"kind":"paused","ms":1}]}"#;
-    let before = outcome(0, &format!("ID  NAME\n1   a\n{before}"), "one note");
-    let after = outcome(0, &format!("ID    NAME\n1000  b\n{after}"), "another note");
-    assert_eq!(before.compare(&after), [""; 0]);
+    let before = CommandOutput::new(0, &format!("ID  NAME\n1   a\n{before}"), "one note");
+    let after = CommandOutput::new(0, &format!("ID    NAME\n1000  b\n{after}"), "another note");
+    assert_eq!(compare(&before, &after), [""; 0]);
     Ok(())
 }

@@ -6,12 +6,13 @@ mod advisories;
 
 use std::fs;
 use std::net::TcpStream;
-use std::process::Command;
 
 use compat_tests::ensemble::wait_for;
 use compat_tests::http;
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::programs::oxkeeper_command;
+use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, op, set_acl_body};
@@ -222,8 +223,7 @@ fn cve_2017_5637_watch_commands_are_disabled_by_default() -> Result<(), SkipReas
 fn cve_2016_5017_shell_accepts_a_long_command() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let (path, data) = (format!("/{}", "p".repeat(5000)), "d".repeat(100_000));
-    let mut shell = Command::new(oxkeeper_binary());
-    shell.args([
+    let mut shell = oxkeeper_command(&[
         "shell",
         "-server",
         &server.connect_string(),
@@ -231,7 +231,7 @@ fn cve_2016_5017_shell_accepts_a_long_command() -> Result<(), SkipReason> {
         &path,
         &data,
     ]);
-    assert!(shell.output().expect("run the command").status.success());
+    assert!(shell.capture().status.success());
     let stored = Client::connect(server.address())
         .get(&path)
         .expect("it was made")

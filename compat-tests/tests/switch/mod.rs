@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::suite::{SkipReason, TestCase};
@@ -81,7 +82,6 @@ fn run_tool(dir: &Path, arguments: &str, expected_code: i32) -> String {
 
 /// Returns the exit code of a command, and its standard output followed by its standard error.
 fn run(command: &mut Command) -> (Option<i32>, String) {
-    let output = command.output().expect("run the command");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into())
+    let output = command.capture();
+    (output.code(), output.text())
 }

@@ -58,7 +58,7 @@ pub(super) fn check_uses_the_running_jvm_and_changes_nothing() -> Result<(), Ski
     ];
     let names = "JVM has: zookeeper.DigestAuthenticationProvider.superDigest, \
                  zookeeper.extendedTypesEnabled\n";
-    let text = run(dir, "trial check zoo.cfg").expect(3, &[names, "\nblocked: 1 blocker"]);
+    let text = run(dir, "trial check zoo.cfg").expect_exit(3, &[names, "\nblocked: 1 blocker"]);
     assert!(!text.contains("c2VjcmV0"), "{text}");
     write_file(
         dir.join("java.env"),
@@ -68,7 +68,7 @@ pub(super) fn check_uses_the_running_jvm_and_changes_nothing() -> Result<(), Ski
         dir,
         "trial check zoo.cfg -Dzookeeper.extendedTypesEnabled=true",
     )
-    .expect(0, &expected);
+    .expect_exit(0, &expected);
     assert!(before == read_files(&dirs), "the check changed a file");
 
     server.terminate();
@@ -77,13 +77,13 @@ pub(super) fn check_uses_the_running_jvm_and_changes_nothing() -> Result<(), Ski
         "extendedTypesEnabled=true",
         r#""verdict":"blocked""#,
     ];
-    run(dir, "trial check zoo.cfg --json").expect(3, &expected);
+    run(dir, "trial check zoo.cfg --json").expect_exit(3, &expected);
     run(
         dir,
         "trial check zoo.cfg -Dzookeeper.extendedTypesEnabled=true",
     )
-    .expect(0, &["not running", "no running JVM can be inspected"]);
-    run(dir, "trial check missing.cfg").expect(1, &["missing.cfg: No such file"]);
+    .expect_exit(0, &["not running", "no running JVM can be inspected"]);
+    run(dir, "trial check missing.cfg").expect_exit(1, &["missing.cfg: No such file"]);
     Ok(())
 }
 
@@ -108,17 +108,17 @@ pub(super) fn check_blocks_an_edited_configuration() -> Result<(), SkipReason> {
         );
         run(dir, "trial check copy.cfg")
     };
-    check("#", "").expect(0, &["JVM flags of process", "\nready"]);
-    check("authProvider", "").expect(3, &["blocker: the ACL scheme sasl"]);
+    check("#", "").expect_exit(0, &["JVM flags of process", "\nready"]);
+    check("authProvider", "").expect_exit(3, &["blocker: the ACL scheme sasl"]);
     let behind = "blocker: the running server is at zxid 0x3";
-    check("dataLogDir", "").expect(3, &[behind]);
-    check("clientPort", "").expect(3, &["blocker: no client port is configured"]);
+    check("dataLogDir", "").expect_exit(3, &[behind]);
+    check("clientPort", "").expect_exit(3, &["blocker: no client port is configured"]);
     let free = ReservedPort::reserve();
-    check("dataLogDir", &format!("clientPort={}", free.number())).expect(3, &[behind]);
+    check("dataLogDir", &format!("clientPort={}", free.number())).expect_exit(3, &[behind]);
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind a port");
     let used = listener.local_addr().expect("get the address").port();
     check("#", &format!("clientPort={used}"))
-        .expect(3, &["blocker: cannot listen on the client port"]);
+        .expect_exit(3, &["blocker: cannot listen on the client port"]);
     Ok(())
 }
 
@@ -152,24 +152,24 @@ pub(super) fn check_uses_the_running_jvm_for_a_script_that_needs_a_shell() -> Re
         "SERVER_JVMFLAGS=\"-Djute.maxbuffer=2000000 -D{DIGEST}=$(cat secret)\"\n\
          if [ -f x ]; then JVMFLAGS=-Dzookeeper.ssl.clientAuth=need; fi"
     );
-    check(&computed, before, "").expect(0, &["start Oxkeeper with zkServer.sh", "\nready"]);
+    check(&computed, before, "").expect_exit(0, &["start Oxkeeper with zkServer.sh", "\nready"]);
     let unknown = format!("these are unknown: {DIGEST}, zookeeper.ssl.clientAuth\n");
-    check(&computed, after, "").expect(3, &[&unknown]);
-    check(&computed.replace("SERVER_JVMFLAGS", "OTHER"), before, "").expect(
+    check(&computed, after, "").expect_exit(3, &[&unknown]);
+    check(&computed.replace("SERVER_JVMFLAGS", "OTHER"), before, "").expect_exit(
         3,
         &["only the running JVM has: jute.maxbuffer, zookeeper.Digest"],
     );
     let different = "blocker: Oxkeeper would use other values than the running JVM for: ";
     check(&computed.replace("2000000", "3000000"), before, "")
-        .expect(3, &[&format!("{different}jute.maxbuffer\n")]);
+        .expect_exit(3, &[&format!("{different}jute.maxbuffer\n")]);
 
     let literal = format!("SERVER_JVMFLAGS='-Djute.maxbuffer=2000000 -D{DIGEST}=super:b3RoZXI='");
-    let text = check(&literal, after, "").expect(3, &[&format!("{different}{DIGEST}\n")]);
+    let text = check(&literal, after, "").expect_exit(3, &[&format!("{different}{DIGEST}\n")]);
     assert!(!text.contains("super:"), "{text}");
     check(&literal, after, &format!(" -D{DIGEST}=super:b3RoZXI="))
-        .expect(0, &["warning: Oxkeeper would use other values"]);
+        .expect_exit(0, &["warning: Oxkeeper would use other values"]);
     let literal = literal.replace("b3RoZXI=", "c2VjcmV0");
-    check(&format!("umask 077\n{literal}"), after, "").expect(0, &["\nready"]);
+    check(&format!("umask 077\n{literal}"), after, "").expect_exit(0, &["\nready"]);
     Ok(())
 }
 
@@ -203,11 +203,11 @@ pub(super) fn check_reports_planted_blockers() -> Result<(), SkipReason> {
         run(dir, "trial check zoo.cfg")
     };
     let assert_blocked = |lines: &str, cause: &str| {
-        let text = check(lines).expect(3, &["\nblocked: "]);
+        let text = check(lines).expect_exit(3, &["\nblocked: "]);
         let mut blockers = text.lines().filter(|line| line.starts_with("blocker: "));
         assert!(blockers.any(|line| line.contains(cause)), "{cause}: {text}");
     };
-    check("").expect(0, &["ready"]);
+    check("").expect_exit(0, &["ready"]);
 
     let authority = CertificateAuthority::new(&dir.join("pki"))?;
     authority.issue("old", "CN=old", CertificateValidity::Past);
@@ -264,7 +264,7 @@ pub(super) fn check_reports_planted_blockers() -> Result<(), SkipReason> {
         &env,
         "SERVER_JVMFLAGS=-javaagent:/opt/jmx_exporter.jar=token\n",
     );
-    let text = check("").expect(
+    let text = check("").expect_exit(
         0,
         &["agent -javaagent:/opt/jmx_exporter.jar\n", "Prometheus"],
     );
@@ -343,10 +343,10 @@ pub(super) fn check_accepts_ordinary_configurations() -> Result<(), SkipReason> 
         write_file(dir.join("zoo.cfg"), &text.replace(' ', "\n"));
         write_file(dir.join("myid"), "1\n");
         let result = run(dir, "trial check zoo.cfg");
-        assert_eq!(result.code, Some(0), "{name}: {}", result.text);
+        assert_eq!(result.code(), Some(0), "{name}: {}", result.text());
         let is_default = !keys.contains("admin.enableServer");
         assert_eq!(
-            result.text.contains("AdminServer by default"),
+            result.text().contains("AdminServer by default"),
             is_default,
             "{name}"
         );

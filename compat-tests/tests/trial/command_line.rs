@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use compat_tests::output::Capture as _;
 use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 
-use super::{ANN_DIGEST, Run, command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{ANN_DIGEST, command, create_with_acl, run, setup, temporary_dir, write_file};
 
 pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(), SkipReason> {
     let home = temporary_dir();
@@ -36,33 +37,34 @@ pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(),
         ("cluster sessions", "SESSION"),
         ("shell -q --digest-auth-file auth get /secret", "restricted"),
     ] {
-        let output = command(dir, arguments)
+        command(dir, arguments)
             .env("OXKEEPER_TARGET", "zoo.cfg")
-            .output();
-        Run::from(output.expect("run oxkeeper")).expect(0, &[expected]);
+            .capture()
+            .expect_exit(0, &[expected]);
     }
-    run(dir, "history /a").expect(2, &["required"]);
-    let text = run(dir, "snapshot compare data data").expect(1, &["pass the server's zoo.cfg"]);
+    run(dir, "history /a").expect_exit(2, &["required"]);
+    let text =
+        run(dir, "snapshot compare data data").expect_exit(1, &["pass the server's zoo.cfg"]);
     assert!(!text.contains("--data-log-dir"), "{text}");
     let address = server.address().to_string();
     for name in ["backup", "four-letter-word"] {
         for target in [&address, "zoo.cfg"] {
-            let output = command(dir, &format!("{name} {target}"))
+            command(dir, &format!("{name} {target}"))
                 .env("OXKEEPER_TARGET", "zoo.cfg")
-                .output();
-            Run::from(output.expect("run oxkeeper")).expect(2, &["required"]);
+                .capture()
+                .expect_exit(2, &["required"]);
         }
     }
     for name in ["trial check", "status"] {
-        run(dir, &format!("{name} b.tar")).expect(1, &["b.tar is a backup, not a zoo.cfg"]);
+        run(dir, &format!("{name} b.tar")).expect_exit(1, &["b.tar is a backup, not a zoo.cfg"]);
     }
 
     let unused = ReservedPort::reserve();
     let list = format!("127.0.0.1:{},{}", unused.number(), server.address());
-    run(dir, &format!("status {list}")).expect(0, &["Mode: standalone"]);
-    run(dir, &format!("four-letter-word {list} ruok")).expect(0, &["imok"]);
-    run(dir, &format!("cluster sessions {list} --data-dir data")).expect(0, &["SESSION"]);
-    run(dir, &format!("history {list} /a")).expect(1, &["reads a server's files"]);
+    run(dir, &format!("status {list}")).expect_exit(0, &["Mode: standalone"]);
+    run(dir, &format!("four-letter-word {list} ruok")).expect_exit(0, &["imok"]);
+    run(dir, &format!("cluster sessions {list} --data-dir data")).expect_exit(0, &["SESSION"]);
+    run(dir, &format!("history {list} /a")).expect_exit(1, &["reads a server's files"]);
 
     server.terminate();
     let log = fs::read(dir.join("logs/version-2/log.1")).expect("read the log");
@@ -98,7 +100,7 @@ pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(),
             r#""bytes":"#,
         ),
     ] {
-        run(dir, &format!("{arguments} --json")).expect(code, &[expected]);
+        run(dir, &format!("{arguments} --json")).expect_exit(code, &[expected]);
     }
 
     write_file(dir.join("data/myid"), "1\n");
@@ -112,7 +114,7 @@ pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(),
              server.3=127.0.0.1:5:6\nserver.2=127.0.0.1:3:4\nserver.1=127.0.0.1:1:2:{rest}\n"
         );
         write_file(dir.join("member.cfg"), &config);
-        let text = run(dir, "recover member.cfg").expect(3, &["Nothing was changed"]);
+        let text = run(dir, "recover member.cfg").expect_exit(3, &["Nothing was changed"]);
         assert_eq!(text.contains("cannot lead"), !is_electable, "{text}");
     }
     Ok(())
@@ -133,15 +135,16 @@ pub(super) fn tls_options_serve_every_command() -> Result<(), SkipReason> {
     let address = format!("127.0.0.1:{}", port.number());
     let trust = "--cacert trust.pem -Dzookeeper.ssl.hostnameVerification=false";
     let tls = format!("{trust} --cert client.crt --key client.key");
-    run(dir, &format!("shell -q -server zoo.cfg {tls} whoami")).expect(0, &["CN=client"]);
-    run(dir, &format!("status {address} {trust} --cert client.pem")).expect(0, &["standalone"]);
-    run(dir, &format!("export {address} / {tls}")).expect(0, &["oxkeeper export 2"]);
+    run(dir, &format!("shell -q -server zoo.cfg {tls} whoami")).expect_exit(0, &["CN=client"]);
+    run(dir, &format!("status {address} {trust} --cert client.pem"))
+        .expect_exit(0, &["standalone"]);
+    run(dir, &format!("export {address} / {tls}")).expect_exit(0, &["oxkeeper export 2"]);
     run(
         dir,
         &format!("status {address} {trust} --cert client.crt --key trust.pem"),
     )
-    .expect(1, &["trust.pem: contains no private key"]);
-    run(dir, &format!("doctor check {address}")).expect(1, &["requires TLS"]);
+    .expect_exit(1, &["trust.pem: contains no private key"]);
+    run(dir, &format!("doctor check {address}")).expect_exit(1, &["requires TLS"]);
     Ok(())
 }
 
@@ -151,10 +154,10 @@ pub(super) fn shell_refuses_ambiguous_deletions() -> Result<(), SkipReason> {
     let mut client = Client::connect(server.address());
     client.create("/jobs", b"", 0);
     let shell = |arguments: &str| run(home.path(), &format!("shell -server zoo.cfg {arguments}"));
-    shell("--dry-run deleteall /jobs").expect(1, &["unknown option --dry-run"]);
-    shell("deleteall /jobs copy").expect(1, &["Refusing to run deleteall"]);
-    shell("delete /jobs copy").expect(1, &["Refusing to run delete"]);
-    shell("--dry-run ls /").expect(0, &["jobs"]);
+    shell("--dry-run deleteall /jobs").expect_exit(1, &["unknown option --dry-run"]);
+    shell("deleteall /jobs copy").expect_exit(1, &["Refusing to run deleteall"]);
+    shell("delete /jobs copy").expect_exit(1, &["Refusing to run delete"]);
+    shell("--dry-run ls /").expect_exit(0, &["jobs"]);
     Ok(())
 }
 
@@ -166,15 +169,18 @@ pub(super) fn history_prints_the_command_that_undoes_deleteall() -> Result<(), S
     for path in ["/app", "/app/a", "/app/a/b", "/app/c", "/app/d"] {
         client.create(path, path.as_bytes(), 0);
     }
-    let before = run(dir, "export zoo.cfg /app").expect(0, &[]);
-    run(dir, "shell -server zoo.cfg deleteall /app -b 2").expect(0, &[]);
-    let history = run(dir, "history zoo.cfg /app").expect(0, &["5 znodes in 3 transactions"]);
+    let before = run(dir, "export zoo.cfg /app").expect_exit(0, &[]);
+    run(dir, "shell -server zoo.cfg deleteall /app -b 2").expect_exit(0, &[]);
+    let history = run(dir, "history zoo.cfg /app").expect_exit(0, &["5 znodes in 3 transactions"]);
     let (_, undo) = history.rsplit_once("oxkeeper ").expect("a command");
-    run(dir, &format!("{} --yes", undo.trim())).expect(0, &["Applied 5 changes"]);
+    run(dir, &format!("{} --yes", undo.trim())).expect_exit(0, &["Applied 5 changes"]);
     // Recreating the children raises their parent's restored counter again.
     let expected = before
         .replace("sequence 3", "sequence 6")
         .replace("sequence 1", "sequence 2");
-    assert_eq!(run(dir, "export zoo.cfg /app").expect(0, &[]), expected);
+    assert_eq!(
+        run(dir, "export zoo.cfg /app").expect_exit(0, &[]),
+        expected
+    );
     Ok(())
 }

@@ -3,13 +3,14 @@
 use std::fs;
 
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::output::Capture as _;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
 use compat_tests::wire::Client;
 
 use super::{
-    ANN_DIGEST, Run, command_with_mount, create_with_acl, run, setup, temporary_dir, write_file,
+    ANN_DIGEST, command_with_mount, create_with_acl, run, setup, temporary_dir, write_file,
 };
 
 pub(super) fn compare_aligns_files_and_reports_missing_data() -> Result<(), SkipReason> {
@@ -18,14 +19,14 @@ pub(super) fn compare_aligns_files_and_reports_missing_data() -> Result<(), Skip
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
     let mut client = Client::connect(server.address());
     client.create("/a", b"", 0);
-    run(dir, "backup zoo.cfg b.tar").expect(0, &[]);
+    run(dir, "backup zoo.cfg b.tar").expect_exit(0, &[]);
     client.create("/later", b"", 0);
     server.terminate();
-    run(dir, "compare zoo.cfg b.tar").expect(0, &["equal at zxid 0x2", "later transactions"]);
-    run(dir, "compare zoo.cfg b.tar --ignore-stat").expect(3, &["- /later\n"]);
-    run(dir, "compare data b.tar").expect(1, &["pass the server's zoo.cfg"]);
+    run(dir, "compare zoo.cfg b.tar").expect_exit(0, &["equal at zxid 0x2", "later transactions"]);
+    run(dir, "compare zoo.cfg b.tar --ignore-stat").expect_exit(3, &["- /later\n"]);
+    run(dir, "compare data b.tar").expect_exit(1, &["pass the server's zoo.cfg"]);
     fs::remove_file(dir.join("logs/version-2/log.1")).expect("delete the log");
-    run(dir, "compare zoo.cfg zoo.cfg").expect(4, &["inconclusive", "log.1"]);
+    run(dir, "compare zoo.cfg zoo.cfg").expect_exit(4, &["inconclusive", "log.1"]);
     Ok(())
 }
 
@@ -44,9 +45,9 @@ pub(super) fn compare_reads_separate_servers_as_a_client() -> Result<(), SkipRea
     write_file(dir.join("auth"), "ann:secret\n");
     let anonymous = format!("compare {} {}", first.address(), second.address());
     let compare = format!("{anonymous} --digest-auth-file auth");
-    run(dir, &anonymous).expect(1, &["/secret: denied by an ACL"]);
-    run(dir, &compare).expect(3, &["~ /x: czxid 0x2 -> 0x3", "add --ignore-stat"]);
-    run(dir, &format!("{compare} --ignore-stat")).expect(0, &["equal: 4 znodes"]);
+    run(dir, &anonymous).expect_exit(1, &["/secret: denied by an ACL"]);
+    run(dir, &compare).expect_exit(3, &["~ /x: czxid 0x2 -> 0x3", "add --ignore-stat"]);
+    run(dir, &format!("{compare} --ignore-stat")).expect_exit(0, &["equal: 4 znodes"]);
     run(
         dir,
         &format!(
@@ -54,13 +55,13 @@ pub(super) fn compare_reads_separate_servers_as_a_client() -> Result<(), SkipRea
             first.address()
         ),
     )
-    .expect(0, &["equal"]);
+    .expect_exit(0, &["equal"]);
 
     clients[1].create("/new", b"", 0);
     clients[1].create("/new/child", b"", 0);
     let expected = ["+ /new and 1 descendant\n", "different: 1 difference"];
-    run(dir, &format!("{compare} --ignore-stat")).expect(3, &expected);
-    run(dir, "compare a/zoo.cfg b/zoo.cfg").expect(3, &["No common zxid", expected[0]]);
+    run(dir, &format!("{compare} --ignore-stat")).expect_exit(3, &expected);
+    run(dir, "compare a/zoo.cfg b/zoo.cfg").expect_exit(3, &["No common zxid", expected[0]]);
     Ok(())
 }
 
@@ -76,11 +77,11 @@ pub(super) fn altered_member_is_found() -> Result<(), SkipReason> {
     let (first, second) = (config(1), config(2));
     wait_for("all digests to agree", || {
         let status = run(dir, &format!("cluster status {first}"));
-        (status.text.matches("agrees").count() == 3).then_some(())
+        (status.text().matches("agrees").count() == 3).then_some(())
     });
     let addresses = ensemble.connect_string().replace(',', " ");
     let (addresses, _) = addresses.rsplit_once(' ').expect("three addresses");
-    run(dir, &format!("compare {addresses}")).expect(0, &["equal"]);
+    run(dir, &format!("compare {addresses}")).expect_exit(0, &["equal"]);
 
     ensemble.stop(2);
     let (_, log) = txnlog::files_by_zxid(&ensemble.data_dir(2), "log.")
@@ -95,7 +96,7 @@ pub(super) fn altered_member_is_found() -> Result<(), SkipReason> {
     bytes[at..at + 3].copy_from_slice(b"ppj");
     fs::write(&log, bytes).expect("write the log");
     run(dir, &format!("compare {first} {second}"))
-        .expect(3, &[r#"~ /a: data "original" -> "ppjginal""#]);
+        .expect_exit(3, &[r#"~ /a: data "original" -> "ppjginal""#]);
     Ok(())
 }
 
@@ -105,10 +106,10 @@ pub(super) fn compare_is_inconclusive_without_logs() -> Result<(), SkipReason> {
     let server = setup(ServerKind::reference(), dir).start()?;
     Client::connect(server.address()).create("/a", b"", 0);
     let address = server.address();
-    run(dir, &format!("compare {address} {address}")).expect(0, &["compared with itself"]);
+    run(dir, &format!("compare {address} {address}")).expect_exit(0, &["compared with itself"]);
     server.terminate();
-    run(dir, "backup zoo.cfg b.tar").expect(0, &[]);
-    run(dir, "compare b.tar b.tar").expect(0, &["compared with themselves"]);
+    run(dir, "backup zoo.cfg b.tar").expect_exit(0, &[]);
+    run(dir, "compare b.tar b.tar").expect_exit(0, &["compared with themselves"]);
     fs::create_dir(dir.join("unmounted")).expect("create the directory");
     for line in ["", "dataLogDir=unmounted"] {
         write_file(
@@ -116,19 +117,19 @@ pub(super) fn compare_is_inconclusive_without_logs() -> Result<(), SkipReason> {
             &format!("clientPort={}\ndataDir=data\n{line}\n", address.port()),
         );
         let cause = "contains no transaction logs";
-        run(dir, "compare copy.cfg copy.cfg").expect(4, &["inconclusive", cause]);
-        run(dir, "snapshot compare copy.cfg copy.cfg").expect(3, &[cause]);
-        run(dir, "export copy.cfg /").expect(3, &[cause]);
-        run(dir, "backup copy.cfg stale.tar").expect(1, &[cause]);
+        run(dir, "compare copy.cfg copy.cfg").expect_exit(4, &["inconclusive", cause]);
+        run(dir, "snapshot compare copy.cfg copy.cfg").expect_exit(3, &[cause]);
+        run(dir, "export copy.cfg /").expect_exit(3, &[cause]);
+        run(dir, "backup copy.cfg stale.tar").expect_exit(1, &[cause]);
     }
-    run(dir, "backup copy.cfg c.tar --data-log-dir logs").expect(0, &[]);
-    run(dir, "compare b.tar c.tar --ignore-stat").expect(0, &["equal"]);
-    run(dir, "restore b.tar --to restored").expect(0, &[]);
+    run(dir, "backup copy.cfg c.tar --data-log-dir logs").expect_exit(0, &[]);
+    run(dir, "compare b.tar c.tar --ignore-stat").expect_exit(0, &["equal"]);
+    run(dir, "restore b.tar --to restored").expect_exit(0, &[]);
     write_file(
         dir.join("copy.cfg"),
         &format!("clientPort={}\ndataDir=restored\n", address.port()),
     );
-    run(dir, "compare copy.cfg b.tar").expect(0, &["equal"]);
+    run(dir, "compare copy.cfg b.tar").expect_exit(0, &["equal"]);
     Ok(())
 }
 
@@ -138,10 +139,10 @@ pub(super) fn stale_logs_are_neither_equal_nor_backed_up() -> Result<(), SkipRea
     // A new server has no logs, but nothing is missing.
     let new = setup(ServerKind::Oxkeeper, &dir.join("new")).start()?;
     new.terminate();
-    run(dir, "backup new/zoo.cfg new.tar").expect(0, &[]);
+    run(dir, "backup new/zoo.cfg new.tar").expect_exit(0, &[]);
     let apache = setup(ServerKind::reference(), dir).with_config("preAllocSize", "64");
     let server = apache.start()?;
-    run(dir, "backup zoo.cfg empty.tar").expect(0, &[]);
+    run(dir, "backup zoo.cfg empty.tar").expect_exit(0, &[]);
 
     let mut client = Client::connect(server.address());
     client.create("/old", b"", 0);
@@ -152,14 +153,14 @@ pub(super) fn stale_logs_are_neither_equal_nor_backed_up() -> Result<(), SkipRea
     let server = apache.start()?;
     fs::write(dir.join("data/version-2/log.1"), old_log).expect("write the log");
     let assert_detected = |cause| {
-        run(dir, "compare data data").expect(4, &["inconclusive", cause]);
-        run(dir, "backup data stale.tar").expect(1, &[cause]);
+        run(dir, "compare data data").expect_exit(4, &["inconclusive", cause]);
+        run(dir, "backup data stale.tar").expect_exit(1, &[cause]);
     };
     assert_detected("the running server does not write its transaction logs to data");
     server.terminate();
     assert_detected("the transaction logs in data end before the snapshot at zxid 0x3");
     fs::remove_file(dir.join("data/version-2/log.1")).expect("delete the log");
-    run(dir, "compare zoo.cfg zoo.cfg").expect(0, &["equal at zxid 0x3"]);
+    run(dir, "compare zoo.cfg zoo.cfg").expect_exit(0, &["equal at zxid 0x3"]);
     Ok(())
 }
 
@@ -198,12 +199,12 @@ pub(super) fn root_commands_stop_at_half_of_the_available_memory() -> Result<(),
             client.create(&format!("/{megabytes}-{index}"), &vec![b'x'; 1_000_000], 0);
         }
         let copy = format!("copy {} --to copy{megabytes} --json", server.address());
-        let copy = command_with_mount(dir, "--bind meminfo /proc/meminfo", &copy)?.output();
+        let copy = command_with_mount(dir, "--bind meminfo /proc/meminfo", &copy)?.capture();
         let loaded = format!(r#""loaded":{}"#, code == 0);
-        Run::from(copy.expect("run oxkeeper")).expect(0, &[&loaded]);
+        copy.expect_exit(0, &[&loaded]);
         server.terminate();
         for command in &mut commands {
-            Run::from(command.output().expect("run oxkeeper")).expect(code, &[expected]);
+            command.capture().expect_exit(code, &[expected]);
         }
     }
     Ok(())

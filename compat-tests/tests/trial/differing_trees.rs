@@ -7,13 +7,14 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
 use compat_tests::{http, tree, txnlog};
 
-use super::{Run, run, temporary_dir};
+use super::{run, temporary_dir};
 
 const PERSISTENT: i64 = 0;
 
@@ -61,17 +62,13 @@ fn plant_snapshot(ensemble: &Ensemble, sid: ServerId, child: Option<(&str, i64)>
 }
 
 /// Runs the command that a member has logged for its replaced tree.
-fn run_logged_comparison(ensemble: &Ensemble, sid: ServerId) -> Run {
+fn run_logged_comparison(ensemble: &Ensemble, sid: ServerId) -> CommandOutput {
     const PREFIX: &str = "To list the differences, run: oxkeeper";
     let log = ensemble.wait_for_log(sid, PREFIX);
     let (_, arguments) = (log.lines().find_map(|line| line.split_once(PREFIX))).expect("a command");
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("\"$0\"{arguments}")]);
-    shell
-        .arg(oxkeeper_binary())
-        .output()
-        .expect("run sh")
-        .into()
+    shell.arg(oxkeeper_binary()).capture()
 }
 
 /// Writes through each active member, and checks that all then serve the same `/app`. Returns its
@@ -120,7 +117,7 @@ pub(super) fn differing_trees_yield_to_the_majority() -> Result<(), SkipReason> 
     ensemble.wait_for_log(2, "for a majority that has the same tree");
     ensemble.start(1)?;
     assert_eq!(assert_same_tree(&mut ensemble), ["/app/config"]);
-    run_logged_comparison(&ensemble, 3).expect(3, &["+ /app/config"]);
+    run_logged_comparison(&ensemble, 3).expect_exit(3, &["+ /app/config"]);
     let metrics = http::send(port.number(), "GET", "/metrics").body;
     assert!(metrics.contains("\nzk_ext_quarantine_entries 1.0\n"));
     for sid in [1, 2] {
@@ -137,11 +134,11 @@ pub(super) fn differing_trees_without_a_majority_elect_after_init_limit() -> Res
     ensemble.start(3)?;
     ensemble.wait_until_serving(2);
     assert_eq!(assert_same_tree(&mut ensemble), [""; 0]);
-    run_logged_comparison(&ensemble, 2).expect(3, &["- /app/config"]);
+    run_logged_comparison(&ensemble, 2).expect_exit(3, &["- /app/config"]);
 
     // The leader has moved on, so the difference shows only after a DIFF.
     ensemble.start(1)?;
-    run_logged_comparison(&ensemble, 1).expect(3, &["- /app/config"]);
+    run_logged_comparison(&ensemble, 1).expect_exit(3, &["- /app/config"]);
     assert_eq!(assert_same_tree(&mut ensemble), [""; 0]);
     Ok(())
 }
@@ -154,7 +151,7 @@ fn write_past_a_digest(client: &mut Client) {
 }
 
 fn check(ensemble: &Ensemble, sid: ServerId) -> String {
-    run(ensemble.home_dir(sid), "trial check zoo.cfg").expect(0, &["\nready"])
+    run(ensemble.home_dir(sid), "trial check zoo.cfg").expect_exit(0, &["\nready"])
 }
 
 /// Starts Apache ZooKeeper with an orphaned ephemeral znode, which its leader deletes without a
@@ -204,7 +201,7 @@ fn assert_migrated(ensemble: &mut Ensemble) {
         .collect();
     assert!(!replaced.is_empty());
     for sid in replaced {
-        run_logged_comparison(ensemble, sid).expect(3, &["/app"]);
+        run_logged_comparison(ensemble, sid).expect_exit(3, &["/app"]);
     }
     ensemble.kill(ensemble.wait_for_leader());
     assert_eq!(assert_same_tree(ensemble), ["/app/first"]);
@@ -225,7 +222,7 @@ pub(super) fn differing_trees_are_reported_and_migrated_member_by_member() -> Re
     let (command, _) = remedy
         .and_then(|it| it.split_once('\''))
         .expect("a command");
-    run(home.path(), command).expect(3, &["/app/orphan"]);
+    run(home.path(), command).expect_exit(3, &["/app/orphan"]);
 
     change_apache_leader(&mut ensemble)?;
     let leader = ensemble.wait_for_leader();
@@ -288,7 +285,7 @@ pub(super) fn differing_trees_are_not_reported_for_a_busy_ensemble() -> Result<(
         reports
     });
     for report in reports {
-        let text = report.expect(0, &["\nready"]);
+        let text = report.expect_exit(0, &["\nready"]);
         assert!(
             !text.contains(DIFFERENT) && !text.contains(UNCHECKED),
             "{text}"

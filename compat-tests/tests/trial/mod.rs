@@ -11,10 +11,11 @@ mod run;
 mod shadow;
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::faults::require_root_and_commands;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -87,34 +88,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
 /// The digest identity of `ann:secret`.
 const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
 
-/// The exit code of a command, and its standard output followed by its standard error.
-#[derive(Debug)]
-struct Run {
-    code: Option<i32>,
-    text: String,
-}
-
-impl Run {
-    #[track_caller]
-    fn expect(self, code: i32, fragments: &[&str]) -> String {
-        let has_all = fragments.iter().all(|it| self.text.contains(it));
-        assert!(
-            self.code == Some(code) && has_all,
-            "expected {code} and {fragments:?}: {self:?}"
-        );
-        self.text
-    }
-}
-
-impl From<Output> for Run {
-    fn from(output: Output) -> Self {
-        Self {
-            code: output.status.code(),
-            text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-        }
-    }
-}
-
 /// Returns an `oxkeeper` command that runs in `dir`. The arguments are separated by spaces.
 fn command(dir: &Path, arguments: &str) -> Command {
     let mut command = Command::new(oxkeeper_binary());
@@ -152,11 +125,8 @@ fn command_with_mount(
     Ok(command)
 }
 
-fn run(dir: &Path, arguments: &str) -> Run {
-    command(dir, arguments)
-        .output()
-        .expect("run oxkeeper")
-        .into()
+fn run(dir: &Path, arguments: &str) -> CommandOutput {
+    command(dir, arguments).capture()
 }
 
 fn temporary_dir() -> tempfile::TempDir {

@@ -99,7 +99,7 @@ pub(super) fn newer_requests_affect_only_their_sender(
         home.path(),
         &format!("shell -server {address} create /shell"),
     )
-    .expect(0, &["Created /shell"]);
+    .expect_exit(0, &["Created /shell"]);
     assert!(bystander.get("/shell").is_some());
     Ok(())
 }

@@ -65,7 +65,7 @@ pub(super) fn member_without_snapshot_names_the_remedy() -> Result<(), SkipReaso
         "ZooKeeper 3.4.14",
         "remedy: if the data comes from ZooKeeper 3.4",
     ];
-    run(ensemble.home_dir(leader), "trial check zoo.cfg").expect(3, &expected);
+    run(ensemble.home_dir(leader), "trial check zoo.cfg").expect_exit(3, &expected);
     for sid in ensemble.server_ids() {
         ensemble.stop(sid);
         ensemble.set_kind(sid, ServerKind::Oxkeeper);
@@ -130,8 +130,8 @@ pub(super) fn reads_newer_transactions_after_a_restore() -> Result<(), SkipReaso
     let mut client = Client::connect(server.address());
     client.call_expecting_success(op::CREATE2, &create_request_body("/new", b"create2", 0));
     server.terminate();
-    run(dir, "backup zoo.cfg last.tar").expect(0, &[]);
-    run(dir, "restore last.tar --to old/data").expect(0, &[]);
+    run(dir, "backup zoo.cfg last.tar").expect_exit(0, &[]);
+    run(dir, "restore last.tar --to old/data").expect_exit(0, &[]);
 
     let old = ServerKind::Apache(V3_4_14);
     assert!(
@@ -165,7 +165,7 @@ fn assert_restored(dir: &Path, ensemble: &mut Ensemble) -> Result<(), SkipReason
     for sid in ensemble.server_ids() {
         let data = ensemble.home_dir(sid).join("data");
         fs::remove_dir_all(data.join("version-2")).expect("delete the old data");
-        run(dir, &format!("restore last.tar --to {}", data.display())).expect(0, &[]);
+        run(dir, &format!("restore last.tar --to {}", data.display())).expect_exit(0, &[]);
     }
     ensemble.start_all()?;
     for sid in ensemble.server_ids() {
@@ -194,8 +194,8 @@ pub(super) fn logs_from_a_later_epoch_name_the_remedy() -> Result<(), SkipReason
         .display()
         .to_string();
     let advice = "while 3.4 is running, and restore that backup on every member";
-    run(dir, &format!("trial check {config}")).expect(3, &[advice]);
-    run(dir, &format!("backup {config} last.tar")).expect(0, &[]);
+    run(dir, &format!("trial check {config}")).expect_exit(3, &[advice]);
+    run(dir, &format!("backup {config} last.tar")).expect_exit(0, &[]);
 
     ensemble.stop(leader);
     ensemble.set_kind(leader, ServerKind::Oxkeeper);
@@ -219,7 +219,7 @@ pub(super) fn ensemble_rolls_back_after_a_create2() -> Result<(), SkipReason> {
     client.close();
     ensemble.wait_for_same_zxid();
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
-    run(dir, &format!("backup {config} last.tar")).expect(0, &[]);
+    run(dir, &format!("backup {config} last.tar")).expect_exit(0, &[]);
     stop_all(&mut ensemble, ServerKind::Apache(V3_4_14));
     ensemble.start_expecting_failure(1)?;
     assert_restored(dir, &mut ensemble)

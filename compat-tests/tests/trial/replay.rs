@@ -54,7 +54,7 @@ pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipRea
             &path[..path.len() - 24]
         ),
     )
-    .expect(0, &[]);
+    .expect_exit(0, &[]);
     fs::remove_file(dir.join("logs/version-2/log.1")).expect("delete the first log");
 
     for kind in [ServerKind::Oxkeeper, ServerKind::reference()] {
@@ -71,12 +71,12 @@ pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipRea
             "Server:     3.",
             "no reads",
         ];
-        run(dir, &replay).expect(0, &expected);
+        run(dir, &replay).expect_exit(0, &expected);
         let compare = format!("compare {address} {} --ignore-stat", scratch.address());
-        run(dir, &compare).expect(0, &["equal: 299 znodes"]);
+        run(dir, &compare).expect_exit(0, &["equal: 299 znodes"]);
 
-        run(dir, &replay).expect(1, &["already has data, such as /app"]);
-        run(dir, &compare).expect(0, &["equal"]);
+        run(dir, &replay).expect_exit(1, &["already has data, such as /app"]);
+        run(dir, &compare).expect_exit(0, &["equal"]);
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(super) fn replay_keeps_the_original_pace_and_restrictions() -> Result<(), Sk
     let _scratch = setup(ServerKind::Oxkeeper, &dir.join("b")).start()?;
     write_file(dir.join("auth"), "bob:other\n");
     let replay = "trial replay zoo.cfg --into b/zoo.cfg --digest-auth-file auth --json";
-    let report = run(dir, replay).expect(0, &[]);
+    let report = run(dir, replay).expect_exit(0, &[]);
     let (report, notice) = report.split_once('\n').expect("a line");
     assert!(notice.contains("at their original pace"), "{notice}");
     let report: serde_json::Value = serde_json::from_str(report).expect("parse the report");
@@ -108,9 +108,9 @@ pub(super) fn replay_keeps_the_original_pace_and_restrictions() -> Result<(), Sk
         "{report}"
     );
     assert_eq!(report["rewrittenAcls"], 1);
-    run(dir, "export b/zoo.cfg /secret").expect(0, &["digest:bob:"]);
-    run(dir, "shell -q -server b/zoo.cfg get /secret").expect(1, &["Insufficient permission"]);
-    run(dir, "trial replay data --into b/zoo.cfg").expect(1, &["--data-log-dir"]);
+    run(dir, "export b/zoo.cfg /secret").expect_exit(0, &["digest:bob:"]);
+    run(dir, "shell -q -server b/zoo.cfg get /secret").expect_exit(1, &["Insufficient permission"]);
+    run(dir, "trial replay data --into b/zoo.cfg").expect_exit(1, &["--data-log-dir"]);
     Ok(())
 }
 
@@ -120,9 +120,9 @@ pub(super) fn replay_refuses_an_empty_server_with_history() -> Result<(), SkipRe
         let dir = home.path();
         let server = setup(kind, dir).start()?;
         Client::connect(server.address()).create("/gone", b"", 0);
-        run(dir, "shell -q -server zoo.cfg delete /gone").expect(0, &[]);
+        run(dir, "shell -q -server zoo.cfg delete /gone").expect_exit(0, &[]);
         run(dir, "trial replay zoo.cfg --into zoo.cfg --max-speed")
-            .expect(1, &["has been written to before"]);
+            .expect_exit(1, &["has been written to before"]);
     }
     Ok(())
 }
@@ -133,7 +133,7 @@ pub(super) fn replay_stops_at_the_initial_end_of_the_log() -> Result<(), SkipRea
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
     let _session = Client::connect(server.address());
     // The replay's own session is the source's second transaction.
-    run(dir, "trial replay zoo.cfg --into zoo.cfg --json").expect(0, &[r#""skipped":1"#]);
+    run(dir, "trial replay zoo.cfg --into zoo.cfg --json").expect_exit(0, &[r#""skipped":1"#]);
     Ok(())
 }
 
@@ -148,14 +148,14 @@ pub(super) fn old_servers_with_data_are_refused_by_replay() -> Result<(), SkipRe
             "trial replay zoo.cfg --max-speed --into {}",
             scratch.address()
         );
-        run(dir, &replay).expect(0, &["1 write up to", "; 0 failed"]);
-        run(dir, &replay).expect(1, &["already has data, such as /app"]);
+        run(dir, &replay).expect_exit(0, &["1 write up to", "; 0 failed"]);
+        run(dir, &replay).expect_exit(1, &["already has data, such as /app"]);
         let mut client = Client::connect(scratch.address());
         client.call_expecting_success(
             op::DELETE,
             &JuteWriter::new().write_string("/app").write_int(-1),
         );
-        run(dir, &replay).expect(1, &["has been written to before"]);
+        run(dir, &replay).expect_exit(1, &["has been written to before"]);
         assert!(client.get("/app").is_none(), "{version}");
     }
     Ok(())

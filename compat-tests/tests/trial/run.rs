@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, TryRecvError};
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, EnsembleBuilder};
+use compat_tests::output::CommandOutput;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
@@ -19,7 +20,7 @@ use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{ANN_DIGEST, Run, command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{ANN_DIGEST, command, create_with_acl, run, setup, temporary_dir, write_file};
 
 const SEQUENTIAL: i32 = 2;
 const AUTH_XID: i32 = -4;
@@ -48,11 +49,10 @@ fn start(dir: &Path, arguments: &str, log: &Path) -> Process {
     process
 }
 
-fn stop(process: Process, signal: Signal) -> Run {
+fn stop(process: Process, signal: Signal) -> CommandOutput {
     process.send_signal(signal);
     let (status, text) = process.wait_for_exit(ENSEMBLE_TIMEOUT);
-    let code = status.expect(&text).code();
-    Run { code, text }
+    CommandOutput::from_log(status.expect(&text), &text)
 }
 
 #[track_caller]
@@ -110,7 +110,7 @@ fn ensemble_is_judged_by_one_run() -> Result<(), SkipReason> {
     let private = ["tricted", "payload", ANN_DIGEST, "<img"];
 
     stop(begin("--stand-in", "idle.html"), Signal::INT)
-        .expect(4, &["verified 0 writes", "\ninconclusive: "]);
+        .expect_exit(4, &["verified 0 writes", "\ninconclusive: "]);
 
     let mut writer = Client::connect(ensemble.client_address(follower));
     std::thread::scope(|scope| {
@@ -122,7 +122,7 @@ fn ensemble_is_judged_by_one_run() -> Result<(), SkipReason> {
         });
         let trial = begin(&plan.property_flags(), "busy.html");
         write_many(&mut client);
-        stop(trial, Signal::INT).expect(0, &["\nready: "]);
+        stop(trial, Signal::INT).expect_exit(0, &["\nready: "]);
     });
     let expected = [
         "<strong>ready<",
@@ -135,14 +135,14 @@ fn ensemble_is_judged_by_one_run() -> Result<(), SkipReason> {
     expect_report(&dir.join("busy.html"), &expected, &private);
 
     // Oxkeeper would start without the JVM's JAAS file.
-    stop(begin("--json", "flags.json"), Signal::TERM).expect(3, &[r#""verdict":"blocked""#]);
+    stop(begin("--json", "flags.json"), Signal::TERM).expect_exit(3, &[r#""verdict":"blocked""#]);
     let report = read_json(&dir.join("flags.json"));
     for key in ["apacheBytes", "shadowBytes"] {
         assert!(report["memory"][key].as_u64() > Some(1 << 20), "{report}");
     }
 
     alter_log(&ensemble.data_dir(follower));
-    stop(begin("--stand-in", "altered.html"), Signal::INT).expect(3, &["\ndifferent: "]);
+    stop(begin("--stand-in", "altered.html"), Signal::INT).expect_exit(3, &["\ndifferent: "]);
     let expected = [
         "<strong>different<",
         "/&lt;img src=x&gt;&amp; differs in data",
@@ -166,7 +166,7 @@ fn run_reports_the_traffic_of_a_canary() -> Result<(), SkipReason> {
 
     let trial = start(dir, &arguments("unused.html"), &dir.join("unused.log"));
     write_many(&mut writer);
-    stop(trial, Signal::INT).expect(4, &["served no reads", "restart another follower"]);
+    stop(trial, Signal::INT).expect_exit(4, &["served no reads", "restart another follower"]);
     let expected = [
         "Connected clients: 0.",
         "Logins on server.1, which reports none",
@@ -191,7 +191,7 @@ fn run_reports_the_traffic_of_a_canary() -> Result<(), SkipReason> {
     writer.call_expecting_success(op::SET_DATA, &set_data_body("/watched", b"new", -1));
     client.receive_event();
     write_many(&mut client);
-    stop(trial, Signal::INT).expect(0, &["served 2 reads", "\nready: "]);
+    stop(trial, Signal::INT).expect_exit(0, &["served 2 reads", "\nready: "]);
     let member = &read_json(&dir.join("used.json"))["members"][0];
     assert_eq!([&member["clients"], &member["canary"]["watches"]], [1, 1]);
     for (name, during, total) in [("reads", 2, 3), ("logins", 1, 1), ("watchEvents", 1, 1)] {
@@ -225,14 +225,14 @@ fn run_reports_failures_and_leaves_only_its_report() -> Result<(), SkipReason> {
     };
 
     for output in ["missing/report.html", &config, "."] {
-        let text = trial(&config, output).expect(1, &["cannot create", output]);
+        let text = trial(&config, output).expect_exit(1, &["cannot create", output]);
         assert!(!text.contains("shadowing"), "{text}");
     }
     write_file(dir.join(address.to_string()), "broker.id=1\n");
-    trial(&address.to_string(), "none.html").expect(1, &["not a zoo.cfg"]);
+    trial(&address.to_string(), "none.html").expect_exit(1, &["not a zoo.cfg"]);
     fs::remove_file(dir.join(address.to_string())).expect("remove the file");
-    trial("./missing.cfg", "none.html").expect(1, &["missing.cfg: No such file"]);
-    run(dir, &format!("trial run {config} --duration 10")).expect(2, &["with a unit"]);
+    trial("./missing.cfg", "none.html").expect_exit(1, &["missing.cfg: No such file"]);
+    run(dir, &format!("trial run {config} --duration 10")).expect_exit(2, &["with a unit"]);
 
     // Sessions are not writes, so a health probe does not make an idle ensemble look busy.
     let shadow = start(
@@ -248,7 +248,7 @@ fn run_reports_failures_and_leaves_only_its_report() -> Result<(), SkipReason> {
         ", server 3.10.0",
         "\ninconclusive: the shadow verified 0 writes",
     ];
-    stop(shadow, Signal::INT).expect(0, &expected);
+    stop(shadow, Signal::INT).expect_exit(0, &expected);
 
     stop(
         start(
@@ -265,15 +265,16 @@ fn run_reports_failures_and_leaves_only_its_report() -> Result<(), SkipReason> {
     ];
     expect_report(&dir.join("killed.html"), &expected, &[]);
 
-    trial(&format!("{address}/kafka"), "remote.html").expect(4, &["shadowing", "pass its zoo.cfg"]);
+    trial(&format!("{address}/kafka"), "remote.html")
+        .expect_exit(4, &["shadowing", "pass its zoo.cfg"]);
     ensemble.kill(followers[0]);
-    trial(&config, "degraded.html").expect(
+    trial(&config, "degraded.html").expect_exit(
         3,
         &[&format!("blocker: server.{} is not serving", followers[0])],
     );
     ensemble.kill(followers[1]);
     ensemble.kill(leader);
-    trial(&config, "down.html").expect(3, &["\nblocked: "]);
+    trial(&config, "down.html").expect_exit(3, &["\nblocked: "]);
     expect_report(
         &dir.join("down.html"),
         &["Whether Oxkeeper can follow the leader"],
@@ -305,7 +306,7 @@ fn run_is_blocked_by_rejected_quorum_credentials() -> Result<(), SkipReason> {
             dir,
             &format!("trial run copy.cfg {flags} --duration 1m --output {name}.html"),
         )
-        .expect(3, &["blocker: Oxkeeper cannot join the quorum"]);
+        .expect_exit(3, &["blocker: Oxkeeper cannot join the quorum"]);
     };
     let other = CertificateAuthority::new(&dir.join("other"))?;
     other.issue("member", "CN=Member", CertificateValidity::Now);
@@ -341,13 +342,13 @@ fn run_reports_a_wrong_digest_and_a_lost_leader() -> Result<(), SkipReason> {
         "the same data",
         "difference: the member's files have a digest mismatch",
     ];
-    stop(begin("overwritten"), Signal::INT).expect(3, &expected);
+    stop(begin("overwritten"), Signal::INT).expect_exit(3, &expected);
 
     let mut trial = begin("lost");
     ensemble.kill(1);
     ensemble.kill(2);
     trial.wait_while_running("the disconnect", |log| log.find("lost the connection"));
-    stop(trial, Signal::INT).expect(3, &["missing evidence: the trial ended while"]);
+    stop(trial, Signal::INT).expect_exit(3, &["missing evidence: the trial ended while"]);
     Ok(())
 }
 
@@ -366,9 +367,9 @@ fn check_accepts_a_growing_log() -> Result<(), SkipReason> {
                 }
             });
             while !writing.is_finished() {
-                run(home.path(), "trial check zoo.cfg").expect(0, &["\nready"]);
+                run(home.path(), "trial check zoo.cfg").expect_exit(0, &["\nready"]);
                 let doctor = run(home.path(), "doctor check zoo.cfg");
-                assert!(!doctor.text.contains("LOG-"), "{doctor:?}");
+                assert!(!doctor.text().contains("LOG-"), "{doctor:?}");
             }
         });
     }
@@ -388,7 +389,7 @@ fn run_quotes_no_secret_from_the_settings() -> Result<(), SkipReason> {
     write_file(dir.join("zoo.cfg"), &valid);
     write_file(dir.join("myid"), "1");
     write_file(dir.join("java.env"), "JVMFLAGS=-Djute.maxbuffer=4194304\n");
-    run(dir, "trial check zoo.cfg").expect(0, &["of the ensemble\n remedy: keep the setting"]);
+    run(dir, "trial check zoo.cfg").expect_exit(0, &["of the ensemble\n remedy: keep the setting"]);
 
     let mistakes = "maxClientCnxns=60\\\nssl.keyStore.password=hunter1\nhunter2\n\
          ssl.pasword=\"hunter3\"\nssl.trustStore.password-hunter6=x\n";
@@ -397,9 +398,9 @@ fn run_quotes_no_secret_from_the_settings() -> Result<(), SkipReason> {
         dir.join("java.env"),
         "JVMFLAGS='-Dzookeeper.snapCount=hunter4 -javaagent:a.jar=hunter5'\n",
     );
-    run(dir, "trial check zoo.cfg").expect(3, &["hunter"]);
+    run(dir, "trial check zoo.cfg").expect_exit(3, &["hunter"]);
     for report in ["report.html", "report.json"] {
-        run(dir, &format!("trial run zoo.cfg --output {report}")).expect(3, &["\nblocked: "]);
+        run(dir, &format!("trial run zoo.cfg --output {report}")).expect_exit(3, &["\nblocked: "]);
         let expected = [
             "because of maxClientCnxns (",
             "snapCount (JVMFLAGS)",

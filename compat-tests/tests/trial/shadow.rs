@@ -12,6 +12,7 @@ use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{
     ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId, wait_for,
 };
+use compat_tests::output::CommandOutput;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
@@ -20,7 +21,7 @@ use compat_tests::wire::{Client, JuteWriter, op};
 use ox_launch::Process;
 use rustix::process::Signal;
 
-use super::{Run, command, command_with_mount, run, setup, temporary_dir};
+use super::{command, command_with_mount, run, setup, temporary_dir};
 use mock_leader::{
     DIFF, MockLeader, NEW_LEADER, SNAP, send_packet, skip_packet, start_synchronization,
 };
@@ -68,19 +69,18 @@ impl Shadow {
         let path = client.create("/n", b"data", SEQUENTIAL);
         wait_for("the shadow's log", || {
             let found = run(&self.data, &format!("export . {path}"));
-            (found.code == Some(0)).then_some(())
+            (found.code() == Some(0)).then_some(())
         });
     }
 
     #[track_caller]
-    fn wait_for_exit(self) -> Run {
+    fn wait_for_exit(self) -> CommandOutput {
         let (status, text) = self.process.wait_for_exit(ENSEMBLE_TIMEOUT);
-        let code = status.expect(&text).code();
-        Run { code, text }
+        CommandOutput::from_log(status.expect(&text), &text)
     }
 
     #[track_caller]
-    fn stop(self) -> Run {
+    fn stop(self) -> CommandOutput {
         self.process.send_signal(Signal::INT);
         self.wait_for_exit()
     }
@@ -113,9 +113,9 @@ pub(super) fn shadow_follows_apache_with_tls_sasl_and_reconfiguration() -> Resul
     ensemble.wait_until_all_serving();
     let config = config_path(&ensemble, 1);
     let check = format!("trial check {config} -Dzookeeper.fips-mode=false");
-    run(dir, &check).expect(3, &["JVM has: java.security.auth.login.config\n"]);
+    run(dir, &check).expect_exit(3, &["JVM has: java.security.auth.login.config\n"]);
     let target = format!("{config} {}", plan.property_flags());
-    run(dir, &format!("trial check {target}")).expect(0, &["ready"]);
+    run(dir, &format!("trial check {target}")).expect_exit(0, &["ready"]);
     let mut shadow = Shadow::start(dir, "shadow", &target);
     let mut client = Client::connect(ensemble.client_address(1));
     shadow.wait_for_write(&mut client);
@@ -135,7 +135,7 @@ pub(super) fn shadow_follows_apache_with_tls_sasl_and_reconfiguration() -> Resul
     shadow.wait_for_synchronizations(2);
     shadow.wait_for_write(&mut Client::connect(ensemble.client_address(3)));
 
-    shadow.stop().expect(
+    shadow.stop().expect_exit(
         0,
         &[
             "following server.3",
@@ -144,7 +144,7 @@ pub(super) fn shadow_follows_apache_with_tls_sasl_and_reconfiguration() -> Resul
         ],
     );
     let member = ensemble.data_dir(3).display().to_string();
-    run(dir, &format!("compare shadow {member}")).expect(0, &["equal at zxid"]);
+    run(dir, &format!("compare shadow {member}")).expect_exit(0, &["equal at zxid"]);
     Ok(())
 }
 
@@ -187,7 +187,7 @@ pub(super) fn shadow_failures_do_not_disturb_the_ensemble() -> Result<(), SkipRe
     for _ in 0..5 {
         client.create("/large", &vec![b'x'; 512 << 10], SEQUENTIAL);
     }
-    shadow.wait_for_exit().expect(
+    shadow.wait_for_exit().expect_exit(
         1,
         &["Applied:", "full/version-2/", "log.", "File too large"],
     );
@@ -214,10 +214,10 @@ pub(super) fn shadow_never_counts_towards_a_quorum() -> Result<(), SkipReason> {
     let config = config_path(&ensemble, leader);
     let idle = Shadow::start(dir, "idle", &config);
     wait_for("the idle shadow's snapshot", || {
-        (run(dir, &format!("compare idle {config}")).code == Some(0)).then_some(())
+        (run(dir, &format!("compare idle {config}")).code() == Some(0)).then_some(())
     });
-    idle.stop().expect(0, &[]);
-    run(dir, &format!("compare idle {config}")).expect(0, &["equal at zxid"]);
+    idle.stop().expect_exit(0, &[]);
+    run(dir, &format!("compare idle {config}")).expect_exit(0, &["equal at zxid"]);
     ensemble
         .learner_ids()
         .into_iter()
@@ -228,7 +228,7 @@ pub(super) fn shadow_never_counts_towards_a_quorum() -> Result<(), SkipReason> {
     for shadow in shadows {
         let report = shadow
             .stop()
-            .expect(0, &[" verified, 0 mismatched", "0 leader changes"]);
+            .expect_exit(0, &[" verified, 0 mismatched", "0 leader changes"]);
         assert!(!report.contains(" 0 verified"), "{report}");
     }
     Ok(())
@@ -264,9 +264,9 @@ pub(super) fn shadow_reports_a_digest_mismatch() -> Result<(), SkipReason> {
     });
     shadow
         .stop()
-        .expect(3, &["3 verified, ", "mismatched, starting at zxid"]);
+        .expect_exit(3, &["3 verified, ", "mismatched, starting at zxid"]);
     let compare = format!("compare shadow {}", ensemble.client_address(1));
-    run(dir, &compare).expect(3, &[r#"~ /a: data "original" -> "ppjginal""#]);
+    run(dir, &compare).expect_exit(3, &[r#"~ /a: data "original" -> "ppjginal""#]);
     Ok(())
 }
 
@@ -280,11 +280,11 @@ pub(super) fn is_shadowed_without_digests() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     let address = ensemble.client_address(1);
     run(dir, &format!("trial shadow {address} --data-dir shadow"))
-        .expect(1, &["pass a member's zoo.cfg"]);
+        .expect_exit(1, &["pass a member's zoo.cfg"]);
     let shadow = Shadow::start(dir, "shadow", &config_path(&ensemble, 1));
     shadow.wait_for_write(&mut Client::connect(address));
-    shadow.stop().expect(0, &["none to verify"]);
-    run(dir, &format!("compare shadow {address}")).expect(0, &["equal"]);
+    shadow.stop().expect_exit(0, &["none to verify"]);
+    run(dir, &format!("compare shadow {address}")).expect_exit(0, &["equal"]);
     Ok(())
 }
 
@@ -293,20 +293,22 @@ pub(super) fn shadow_rejects_bad_targets() -> Result<(), SkipReason> {
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
     let shadow = |arguments: &str| run(dir, &format!("trial shadow {arguments}"));
-    shadow("zoo.cfg --data-dir .").expect(1, &["already exists; pass an empty or new directory"]);
+    shadow("zoo.cfg --data-dir .")
+        .expect_exit(1, &["already exists; pass an empty or new directory"]);
     for target in ["zoo.cfg", &server.address().to_string()] {
         for inside in ["data/new", "logs/version-2/new/shadow"] {
             shadow(&format!("{target} --data-dir {inside}"))
-                .expect(1, &["is within the data directory"]);
+                .expect_exit(1, &["is within the data directory"]);
             assert!(!dir.join(inside).exists());
         }
     }
-    shadow("data/version-2 --data-dir new").expect(1, &["data/version-2: not a zoo.cfg"]);
-    shadow("zoo.cfg --data-dir new").expect(1, &["is a standalone server"]);
-    shadow(&format!("{} --data-dir new", server.address())).expect(1, &["is a standalone server"]);
+    shadow("data/version-2 --data-dir new").expect_exit(1, &["data/version-2: not a zoo.cfg"]);
+    shadow("zoo.cfg --data-dir new").expect_exit(1, &["is a standalone server"]);
+    shadow(&format!("{} --data-dir new", server.address()))
+        .expect_exit(1, &["is a standalone server"]);
     let unused = ReservedPort::reserve();
     let address = format!("127.0.0.1:{}", unused.number());
-    shadow(&format!("{address} --data-dir new")).expect(1, &[&address, "cannot connect"]);
+    shadow(&format!("{address} --data-dir new")).expect_exit(1, &[&address, "cannot connect"]);
     Ok(())
 }
 
@@ -328,7 +330,7 @@ pub(super) fn root_shadow_exits_on_a_full_disk() -> Result<(), SkipReason> {
     for _ in 0..5 {
         client.create("/large", &vec![b'x'; 512 << 10], SEQUENTIAL);
     }
-    shadow.wait_for_exit().expect(
+    shadow.wait_for_exit().expect_exit(
         1,
         &["Applied:", "small/version-2/", "No space left on device"],
     );
@@ -365,7 +367,7 @@ pub(super) fn shadow_suspends_verification_after_a_known_digest_bug() -> Result<
         "digest verification resumed at zxid 0x100000003",
         "2 verified, 0 mismatched; 1 not comparable",
     ];
-    shadow.stop().expect(0, &expected);
+    shadow.stop().expect_exit(0, &expected);
     Ok(())
 }
 
@@ -402,7 +404,7 @@ pub(super) fn shadow_frozen_during_a_snapshot_transfer_is_killed() -> Result<(),
     for (shadow, _stream) in [slow, synchronized] {
         shadow
             .stop()
-            .expect(1, &["stopped before the first synchronization"]);
+            .expect_exit(1, &["stopped before the first synchronization"]);
     }
     Ok(())
 }

@@ -315,8 +315,8 @@ fn leader_address(run: &ScenarioRun) -> String {
 #[track_caller]
 fn oxkeeper(args: &[&str], code: i32) -> String {
     let output = run_oxkeeper(args);
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
+    let text = output.text();
+    assert_eq!(output.code(), Some(code), "{args:?}: {text}");
     if args[0] == "restore" && args.contains(&"--yes") {
         print_line(format!(
             "       {}",

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::programs::expect_success_with_stderr;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 
@@ -10,7 +11,6 @@ use super::chdb::{ClickHouse, require_chdb, require_download};
 use super::server::ClickHouseServer;
 use super::workloads::create_map;
 use super::{EXTENSIONS_KEY, STANDARD};
-use crate::disks::export::expect_success;
 
 fn setup(home: &Path, name: &str) -> ServerSetup {
     ServerSetup::new(ServerKind::Oxkeeper, &home.join(name))
@@ -28,7 +28,7 @@ fn wait_until_sessions_end(server: &Server) {
 fn move_by_copy(source: Server, target: &ServerSetup) -> Result<Server, SkipReason> {
     wait_until_sessions_end(&source);
     let dir = target.config_value("dataDir").expect("dataDir is set");
-    expect_success(&["copy", &source.connect_string(), "--to", dir]);
+    expect_success_with_stderr(&["copy", &source.connect_string(), "--to", dir]);
     source.kill();
     target.start()
 }
@@ -36,7 +36,7 @@ fn move_by_copy(source: Server, target: &ServerSetup) -> Result<Server, SkipReas
 fn move_by_export(source: Server, target: &ServerSetup) -> Result<Server, SkipReason> {
     wait_until_sessions_end(&source);
     let file = target.home_dir().join("export.txt").display().to_string();
-    expect_success(&[
+    expect_success_with_stderr(&[
         "export",
         &source.connect_string(),
         "/clickhouse",
@@ -45,7 +45,7 @@ fn move_by_export(source: Server, target: &ServerSetup) -> Result<Server, SkipRe
     ]);
     source.kill();
     let server = target.start()?;
-    expect_success(&["import", &file, &server.connect_string(), "--yes"]);
+    expect_success_with_stderr(&["import", &file, &server.connect_string(), "--yes"]);
     Ok(server)
 }
 

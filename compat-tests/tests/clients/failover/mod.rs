@@ -8,12 +8,11 @@
 mod driver;
 mod report;
 
-use std::process::Command;
 use std::time::Instant;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
-use compat_tests::programs::assert_succeeds;
-use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::programs::{assert_succeeds, oxkeeper_command};
+use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::Client;
@@ -48,8 +47,7 @@ impl Fault {
             (Self::Transfer, ServerKind::Apache(_)) => ensemble.stop(leader),
             (Self::Transfer, ServerKind::Oxkeeper) => {
                 assert_succeeds(
-                    Command::new(oxkeeper_binary())
-                        .args(["cluster", "transfer-leader"])
+                    oxkeeper_command(&["cluster", "transfer-leader"])
                         .arg(ensemble.home_dir(leader).join("zoo.cfg")),
                 );
             }

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_8_0, V3_8_7, V3_9_7};
+use compat_tests::output::Capture as _;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
@@ -53,8 +54,7 @@ pub(super) fn trial_check_lists_the_changes_from_old_servers() -> Result<(), Ski
         let before = observe(&old, ![V3_4_14, V3_5_10].contains(&version));
         let mut check = Command::new(oxkeeper_binary());
         check.args(["trial", "check"]).arg(dir.join("zoo.cfg"));
-        let report = check.output().expect("run oxkeeper").stdout;
-        let report = String::from_utf8_lossy(&report);
+        let report = check.capture().stdout;
         for ((phrase, before), (_, after)) in before.into_iter().zip(after) {
             assert_eq!(
                 report.contains(phrase),

@@ -5,9 +5,10 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::state::read_session_dump;
@@ -28,38 +29,6 @@ struct Fixture {
     server: Server,
     client: Client,
     home: TempDir,
-}
-
-#[derive(Debug)]
-struct Printed {
-    out: String,
-    err: String,
-    code: Option<i32>,
-}
-
-impl From<Output> for Printed {
-    fn from(output: Output) -> Self {
-        Self {
-            out: String::from_utf8_lossy(&output.stdout).into_owned(),
-            err: String::from_utf8_lossy(&output.stderr).into_owned(),
-            code: output.status.code(),
-        }
-    }
-}
-
-impl Printed {
-    #[track_caller]
-    fn success(self) -> String {
-        assert_eq!(self.code, Some(0), "{self:?}");
-        self.out
-    }
-
-    #[track_caller]
-    fn failure(self, message: &str) -> String {
-        assert_eq!(self.code, Some(1), "{self:?}");
-        assert!(self.err.contains(message), "{self:?}");
-        self.out
-    }
 }
 
 impl Fixture {
@@ -92,16 +61,15 @@ impl Fixture {
         command
     }
 
-    fn run(&self, arguments: &str) -> Printed {
-        let output = self.command(arguments).output();
-        output.expect("run the shell").into()
+    fn run(&self, arguments: &str) -> CommandOutput {
+        self.command(arguments).capture()
     }
 
-    fn run_script(&self, option: &str, script: impl AsRef<[u8]>) -> Printed {
+    fn run_script(&self, option: &str, script: impl AsRef<[u8]>) -> CommandOutput {
         let mut child = self.command(option).spawn().expect("start the shell");
         let stdin = child.stdin.as_mut().expect("the stream is piped");
         stdin.write_all(script.as_ref()).expect("write a script");
-        child.wait_with_output().expect("run the shell").into()
+        child.capture()
     }
 
     fn data(&mut self, path: &str) -> Option<Vec<u8>> {
@@ -197,16 +165,22 @@ pub(crate) fn quiet_mode_prints_only_values() -> Result<(), SkipReason> {
     fixture.client.create("/binary", binary, 0);
     let output = fixture.command("-q get /binary").output();
     assert_eq!(output.expect("run the shell").stdout, binary);
-    assert_eq!(fixture.run("--quiet create /null").success(), "/null\n");
-    assert_eq!(fixture.run("-q get /null").success(), "");
     assert_eq!(
-        fixture.run("-q ls /").success(),
+        fixture.run("--quiet create /null").expect_success(),
+        "/null\n"
+    );
+    assert_eq!(fixture.run("-q get /null").expect_success(), "");
+    assert_eq!(
+        fixture.run("-q ls /").expect_success(),
         "binary\nnull\nzookeeper\n"
     );
 
     let script = "set /null a\nget /null\nget /missing\ndelete /null\n";
     let printed = fixture.run_script("-q", script);
-    assert_eq!(printed.failure("Node does not exist: /missing"), "a\n");
+    assert_eq!(
+        printed.expect_failure("Node does not exist: /missing"),
+        "a\n"
+    );
     assert!(fixture.client.get("/null").is_some());
 
     // zkCli exits with 0 after each of these.
@@ -216,7 +190,7 @@ pub(crate) fn quiet_mode_prints_only_values() -> Result<(), SkipReason> {
         ("setquota -n 0 /null\n", "greater than zero"),
         ("setAcl /null world:anyone:rz\n", "Invalid ACL entry"),
     ] {
-        assert_eq!(fixture.run_script("-q", script).failure(message), "");
+        assert_eq!(fixture.run_script("-q", script).expect_failure(message), "");
     }
     Ok(())
 }
@@ -227,14 +201,14 @@ pub(crate) fn line_that_is_not_utf8_is_a_failed_command() -> Result<(), SkipReas
     fixture.client.create("/a", b"", 0);
     let script = b"set /a 1\r\nset /a \xb6\xa9\xb5\xa5\r\ncreate -s /a/\r\nredo 2\r\n";
     for option in ["-q", "--json"] {
-        fixture.run_script(option, script).failure(message);
+        fixture.run_script(option, script).expect_failure(message);
     }
-    assert_eq!(fixture.run("-q ls /a").success(), "");
+    assert_eq!(fixture.run("-q ls /a").expect_success(), "");
     let printed = fixture.run_script("--no-prompt", script);
-    printed.failure(message);
-    assert_eq!(fixture.run("-q ls /a").success().lines().count(), 2);
+    printed.expect_failure(message);
+    assert_eq!(fixture.run("-q ls /a").expect_success().lines().count(), 2);
     let last = fixture.run_script("--no-prompt", b"\nset /a caf\xe9");
-    last.failure(message);
+    last.expect_failure(message);
 
     let typed = [&b"set /a \xb6\xa9 set /a 2"[..], b"create /after"];
     let output = fixture.type_on_terminal(fixture.home.path(), &typed)?;
@@ -243,15 +217,18 @@ pub(crate) fn line_that_is_not_utf8_is_a_failed_command() -> Result<(), SkipReas
     assert_eq!(fixture.data("/a"), Some(b"1".to_vec()));
 
     let directory = File::open(fixture.home.path()).expect("open the directory");
-    let output = fixture.command("--no-prompt").stdin(directory).output();
-    Printed::from(output.expect("run the shell")).failure("Cannot read standard input");
+    fixture
+        .command("--no-prompt")
+        .stdin(directory)
+        .capture()
+        .expect_failure("Cannot read standard input");
     Ok(())
 }
 
 pub(crate) fn command_file_is_read_as_editors_save_it() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let script = "\u{feff}create /a\r\ncreate /b\rset /a A\u{3000}B\rset /b \u{a0}";
-    fixture.run_script("-q", script).success();
+    fixture.run_script("-q", script).expect_success();
     assert_eq!(fixture.data("/a"), Some("A\u{3000}B".into()));
     assert_eq!(fixture.data("/b"), Some("\u{a0}".into()));
     Ok(())
@@ -275,7 +252,7 @@ pub(crate) fn oversized_line_is_refused() -> Result<(), SkipReason> {
             io::copy(&mut script, stdin).is_err(),
             "the shell stops reading"
         );
-        Printed::from(child.wait_with_output().expect("run the shell")).failure(&format!(
+        child.capture().expect_failure(&format!(
             "Line 2 of standard input is longer than {limit} bytes"
         ));
     }
@@ -297,18 +274,25 @@ pub(crate) fn surplus_words_are_reported() -> Result<(), SkipReason> {
         ("reconfig -remove 2, 3", "1 surplus argument of reconfig", 1),
     ] {
         let printed = fixture.run(command);
-        assert!(printed.err.contains(warning), "{printed:?}");
-        assert_eq!(printed.code, Some(code), "{printed:?}");
+        assert!(printed.stderr.contains(warning), "{printed:?}");
+        assert_eq!(printed.code(), Some(code), "{printed:?}");
     }
     assert_eq!(fixture.data("/a"), Some(b"{\"a\":".into()));
     let printed = fixture.run("--json set /a b c");
-    assert!(parse_json_lines(&printed.err)[0]["warning"].is_string());
-    printed.success();
+    assert!(parse_json_lines(&printed.stderr)[0]["warning"].is_string());
+    printed.expect_success();
     for option in ["--no-prompt", "-q"] {
         let command = format!("{option} setAcl /a world:anyone:r, ip:127.0.0.1:cdrwa");
-        fixture.run(&command).failure("Refusing to run setAcl");
+        fixture
+            .run(&command)
+            .expect_failure("Refusing to run setAcl");
     }
-    assert!(fixture.run("-q getAcl /a").success().ends_with(": cdrwa\n"));
+    assert!(
+        fixture
+            .run("-q getAcl /a")
+            .expect_success()
+            .ends_with(": cdrwa\n")
+    );
     Ok(())
 }
 
@@ -327,9 +311,14 @@ pub(crate) fn set_acl_drops_only_words_that_are_not_acl_entries() -> Result<(), 
         fixture.client.create(&format!("/{number}"), b"", 0);
         let script = format!("setAcl /{number} world:anyone:r {surplus}\nls /\n");
         let printed = fixture.run_script("--no-prompt", script);
-        assert!(printed.err.contains("Ignoring"), "{surplus}: {printed:?}");
-        assert_eq!(printed.code, Some(0), "{surplus}: {printed:?}");
-        let acl = fixture.run(&format!("-q getAcl /{number}")).success();
+        assert!(
+            printed.stderr.contains("Ignoring"),
+            "{surplus}: {printed:?}"
+        );
+        assert_eq!(printed.code(), Some(0), "{surplus}: {printed:?}");
+        let acl = fixture
+            .run(&format!("-q getAcl /{number}"))
+            .expect_success();
         assert!(acl.ends_with(": r\n"), "{surplus}: {acl}");
     }
     Ok(())
@@ -347,7 +336,7 @@ pub(crate) fn script_with_a_refused_line_continues_and_fails() -> Result<(), Ski
         for (ending, name) in [("", "end"), ("quit\n", "quit")] {
             let script = format!("ls /\r\n\n{line}\ncreate /{name}{number}\n{ending}");
             let printed = fixture.run_script("--no-prompt", script);
-            printed.failure("Line 3 of standard input was not run. Refusing to run");
+            printed.expect_failure("Line 3 of standard input was not run. Refusing to run");
             assert!(
                 fixture.client.get(&format!("/{name}{number}")).is_some(),
                 "{line}"
@@ -355,25 +344,30 @@ pub(crate) fn script_with_a_refused_line_continues_and_fails() -> Result<(), Ski
         }
     }
     let printed = fixture.run_script("--dry-run", "delete /a\nls /\n");
-    printed.failure("Line 1 of standard input was not run");
-    assert!(fixture.run("-q getAcl /a").success().ends_with(": cdrwa\n"));
+    printed.expect_failure("Line 1 of standard input was not run");
+    assert!(
+        fixture
+            .run("-q getAcl /a")
+            .expect_success()
+            .ends_with(": cdrwa\n")
+    );
 
     // As in zkCli, a command that only fails does not decide the exit code.
     let printed = fixture.run_script("--no-prompt", "delete /missing\nls /\n");
-    assert_eq!(printed.code, Some(0), "{printed:?}");
+    assert_eq!(printed.code(), Some(0), "{printed:?}");
     Ok(())
 }
 
 pub(crate) fn session_without_ephemerals_is_closed() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
-    fixture.run("create /a").success();
-    fixture.run("get /missing").failure("does not exist");
-    fixture.run("create -e /a").failure("already exists");
-    fixture.run_script("-q", "ls /\n").success();
-    fixture.run("create -e /once").success();
+    fixture.run("create /a").expect_success();
+    fixture.run("get /missing").expect_failure("does not exist");
+    fixture.run("create -e /a").expect_failure("already exists");
+    fixture.run_script("-q", "ls /\n").expect_success();
+    fixture.run("create -e /once").expect_success();
     fixture
         .run_script("-q", "create -e /script\nls /\n")
-        .success();
+        .expect_success();
     let owner = |path| fixture.client.get(path).expect(path).1.ephemeral_owner;
     let mut expected = Vec::from(["/once", "/script"].map(owner));
     expected.push(fixture.client.session);
@@ -404,8 +398,8 @@ pub(crate) fn exit_does_not_wait_for_a_hung_server() -> Result<(), SkipReason> {
     wait_for("the shell to exit", || {
         child.try_wait().expect("poll the shell")
     });
-    let printed = Printed::from(child.wait_with_output().expect("run the shell"));
-    assert_eq!((printed.code, &*printed.err), (Some(0), ""));
+    let printed = child.capture();
+    assert_eq!((printed.code(), &*printed.stderr), (Some(0), ""));
     Ok(())
 }
 
@@ -460,7 +454,9 @@ pub(crate) fn json_mode_prints_only_json() -> Result<(), SkipReason> {
         ("", "/usage/bytes", json!(1)),
     ];
     let script: Vec<_> = cases.iter().map(|case| case.0).collect();
-    let out = fixture.run_script("--json", script.join("\n")).success();
+    let out = fixture
+        .run_script("--json", script.join("\n"))
+        .expect_success();
     assert!(!out.contains(['\u{1b}', '\u{9b}']), "{out}");
     let results = parse_json_lines(&out);
     assert_eq!(results.len(), cases.len(), "{out}");
@@ -474,15 +470,15 @@ pub(crate) fn json_mode_prints_only_json() -> Result<(), SkipReason> {
     let printed = fixture.run("--json get /missing");
     let error =
         json!({ "error": "Node does not exist: /missing", "code": -101, "path": "/missing" });
-    assert_eq!(parse_json_lines(&printed.err), [error]);
-    assert_eq!(printed.failure(""), "");
+    assert_eq!(parse_json_lines(&printed.stderr), [error]);
+    assert_eq!(printed.expect_failure(""), "");
     Ok(())
 }
 
 pub(crate) fn walks_report_unreadable_subtrees() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let script = "create /t 1\ncreate /t/a 22\ncreate /t/a/x 333\ncreate /t/a/y\ncreate /t/c\n";
-    fixture.run_script("-q", script).success();
+    fixture.run_script("-q", script).expect_success();
     fixture.client.create("/t/c/lock", b"4444", EPHEMERAL);
     for (command, expected) in [
         ("find /t -maxdepth 1", "/t\n/t/a\n/t/c\n"),
@@ -497,22 +493,34 @@ pub(crate) fn walks_report_unreadable_subtrees() -> Result<(), SkipReason> {
             "/t\n├── a\n│   ├── x\n│   └── y\n└── c\n    └── lock (ephemeral)\n",
         ),
     ] {
-        assert_eq!(fixture.run(&format!("-q {command}")).success(), expected);
+        assert_eq!(
+            fixture.run(&format!("-q {command}")).expect_success(),
+            expected
+        );
     }
-    assert_eq!(fixture.run("-q du /no").failure("does not exist: /no"), "");
-    fixture.run("tree -d -1 /").failure("non-negative integer");
+    assert_eq!(
+        fixture
+            .run("-q du /no")
+            .expect_failure("does not exist: /no"),
+        ""
+    );
+    fixture
+        .run("tree -d -1 /")
+        .expect_failure("non-negative integer");
 
     let script = format!("{LOGIN}create /t/b secret auth::cdrwa\ncreate /t/b/hidden\n");
-    fixture.run_script("-q", &script).success();
+    fixture.run_script("-q", &script).expect_success();
     let denied = "Insufficient permission : /t/b\nThe result is incomplete: 1 subtree was";
-    let found = fixture.run("-q find /t").failure(denied);
+    let found = fixture.run("-q find /t").expect_failure(denied);
     assert!(found.ends_with("/t/b\n/t/c\n/t/c/lock\n"), "{found}");
-    let tree = fixture.run("tree /t").failure(denied);
+    let tree = fixture.run("tree /t").expect_failure(denied);
     assert!(tree.contains("b (permission denied)\n└── c"), "{tree}");
-    let usage = fixture.run("du /t").failure(denied);
+    let usage = fixture.run("du /t").expect_failure(denied);
     assert!(usage.ends_with(" 7  /t (incomplete)\n"), "{usage}");
     assert!(usage.contains(" 2  /t/c\n"), "{usage}");
-    fixture.run("deleteall /t").failure("permission : /t/b");
+    fixture
+        .run("deleteall /t")
+        .expect_failure("permission : /t/b");
     assert_eq!(fixture.client.get_children("/t/c"), ["lock"]);
     Ok(())
 }
@@ -523,28 +531,27 @@ pub(crate) fn walks_handle_interruptions() -> Result<(), SkipReason> {
     let paths = fixture.create_children("/wide", 600, 4000);
     let child = fixture.start_and_pause("-q find /wide");
     assert_eq!(fixture.delete(&paths[598]), 0);
-    let out = Printed::from(child.wait_with_output().expect("run the shell")).success();
+    let out = child.capture().expect_success();
     assert_eq!(out.lines().count(), 600);
     assert!(!out.contains(&paths[598]));
 
     let (reader, writer) = io::pipe().expect("create a pipe");
     drop(reader);
-    let closed = fixture.command("find /wide").stdout(writer).output();
-    let closed = Printed::from(closed.expect("run the shell"));
-    assert_eq!((closed.code, &*closed.err), (Some(0), ""));
+    let closed = fixture.command("find /wide").stdout(writer).capture();
+    assert_eq!((closed.code(), &*closed.stderr), (Some(0), ""));
     for command in ["find /wide", "-q ls /"] {
         let full = File::options().write(true).open("/dev/full");
-        let output = fixture
+        fixture
             .command(command)
             .stdout(full.expect("open /dev/full"))
-            .output();
-        Printed::from(output.expect("run the shell")).failure("Cannot write to standard output");
+            .capture()
+            .expect_failure("Cannot write to standard output");
     }
 
     let child = fixture.start_and_pause("-q find /wide");
     fixture.server.kill();
-    let printed = Printed::from(child.wait_with_output().expect("run the shell"));
-    printed.failure("and all later znodes were not read");
+    let printed = child.capture();
+    printed.expect_failure("and all later znodes were not read");
     Ok(())
 }
 
@@ -553,9 +560,12 @@ pub(crate) fn deep_tree_is_copied_and_deleted() -> Result<(), SkipReason> {
     for depth in 1..=200 {
         fixture.client.create(&"/d".repeat(depth), b"x", 0);
     }
-    fixture.run("cp -r /d /e").success();
-    assert_eq!(fixture.run("-q du -d 0 /e").success(), "200\t200\t/e\n");
-    fixture.run("deleteall /d").success();
+    fixture.run("cp -r /d /e").expect_success();
+    assert_eq!(
+        fixture.run("-q du -d 0 /e").expect_success(),
+        "200\t200\t/e\n"
+    );
+    fixture.run("deleteall /d").expect_success();
     assert_eq!(fixture.client.get_children("/"), ["e", "zookeeper"]);
     Ok(())
 }
@@ -564,7 +574,7 @@ pub(crate) fn deleteall_handles_long_names_and_concurrent_deletes() -> Result<()
     let mut fixture = Fixture::start()?;
     // A single batch would exceed the server's `jute.maxbuffer`.
     fixture.create_children("/long", 300, 4000);
-    fixture.run("deleteall /long").success();
+    fixture.run("deleteall /long").expect_success();
 
     let paths = fixture.create_children("/queue", 1000, 4);
     let watch = JuteWriter::new().write_string(&paths[999]).write_bool(true);
@@ -575,14 +585,13 @@ pub(crate) fn deleteall_handles_long_names_and_concurrent_deletes() -> Result<()
     for path in &paths[..2] {
         fixture.delete(path);
     }
-    let output = child.and_then(Child::wait_with_output);
-    Printed::from(output.expect("run the shell")).success();
+    child.expect("start the shell").capture().expect_success();
     assert_eq!(fixture.client.get_children("/"), ["zookeeper"]);
 
     let script = "create /kept x world:anyone:cr\ncreate /kept/a\ndeleteall /kept\n";
     fixture
         .run_script("-q", script)
-        .failure("permission : /kept/a");
+        .expect_failure("permission : /kept/a");
     Ok(())
 }
 
@@ -599,8 +608,7 @@ pub(crate) fn deleteall_continues_after_a_server_restart() -> Result<(), SkipRea
     let server = setup
         .with_config("clientPortAddress", "127.0.0.1")
         .start()?;
-    let output = child.and_then(Child::wait_with_output);
-    Printed::from(output.expect("run the shell")).success();
+    child.expect("start the shell").capture().expect_success();
     assert_eq!(
         Client::connect(server.address()).get_children("/"),
         ["zookeeper"]
@@ -611,18 +619,22 @@ pub(crate) fn deleteall_continues_after_a_server_restart() -> Result<(), SkipRea
 pub(crate) fn cp_copies_data_and_refuses_unsafe_targets() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let script = "create /s\ncreate -c /s/container\ncreate -t 3600000 /s/ttl t\n";
-    fixture.run_script("-q", script).success();
+    fixture.run_script("-q", script).expect_success();
     fixture.client.create("/s/container/binary", b"\xff\0", 0);
     fixture.client.create("/s/lock", b"", EPHEMERAL);
     let printed = fixture.run("cp -r /s /s2");
-    assert_eq!(printed.err, "/s/lock is ephemeral and was not copied\n");
-    assert!(printed.success().ends_with("Copied 4 znodes to /s2\n"));
+    assert_eq!(printed.stderr, "/s/lock is ephemeral and was not copied\n");
+    assert!(
+        printed
+            .expect_success()
+            .ends_with("Copied 4 znodes to /s2\n")
+    );
     assert_eq!(fixture.client.get_children("/s2"), ["container", "ttl"]);
     assert_eq!(fixture.data("/s2"), None);
     assert_eq!(fixture.data("/s2/container/binary"), Some(b"\xff\0".into()));
 
-    fixture.run("set /s/ttl new").success();
-    let before = fixture.run("--json find /").success();
+    fixture.run("set /s/ttl new").expect_success();
+    let before = fixture.run("--json find /").expect_success();
     for (command, message) in [
         ("cp -r /s /s/inner", "overlap"),
         ("cp -rf /s/container /s", "overlap"),
@@ -636,15 +648,15 @@ pub(crate) fn cp_copies_data_and_refuses_unsafe_targets() -> Result<(), SkipReas
         ("cp /s /zookeeper/quota/s", "reserved"),
         ("cp -a world:anyone /s /copy", "Invalid ACL entry"),
     ] {
-        fixture.run(command).failure(message);
+        fixture.run(command).expect_failure(message);
     }
-    assert_eq!(fixture.run("--json find /").success(), before);
+    assert_eq!(fixture.run("--json find /").expect_success(), before);
 
     fixture.client.create("/s2/extra", b"", 0);
-    fixture.run("cp -rf /s /s2").success();
+    fixture.run("cp -rf /s /s2").expect_success();
     assert_eq!(fixture.data("/s2/ttl"), Some(b"new".into()));
     assert!(fixture.client.get("/s2/extra").is_some());
-    assert!(fixture.run("cp /s /one").err.contains("use -r"));
+    assert!(fixture.run("cp /s /one").stderr.contains("use -r"));
     assert!(fixture.client.get_children("/one").is_empty());
     Ok(())
 }
@@ -656,25 +668,25 @@ pub(crate) fn cp_preserves_acls() -> Result<(), SkipReason> {
                   create /s/private p auth::cdrwa\ncreate /s/z\ncp -r /s /copy\n";
     fixture
         .run_script("-q", format!("{LOGIN}{script}"))
-        .success();
+        .expect_success();
     for path in ["", "/frozen", "/frozen/a", "/masked", "/private"] {
         let acl = |root| {
             let script = format!("{LOGIN}getAcl {root}{path}\n");
-            fixture.run_script("-q", &script).success()
+            fixture.run_script("-q", &script).expect_success()
         };
         assert_eq!(acl("/copy"), acl("/s"), "{path}");
     }
 
     let printed = fixture.run("cp -r /s /anonymous");
     for message in ["ACL of /s/masked", ": /s/private", ": /anonymous/frozen/a"] {
-        assert!(printed.err.contains(message), "{printed:?}");
+        assert!(printed.stderr.contains(message), "{printed:?}");
     }
-    printed.failure("3 subtrees were skipped");
+    printed.expect_failure("3 subtrees were skipped");
     assert_eq!(fixture.client.get_children("/anonymous"), ["frozen", "z"]);
     fixture
         .run("cp -r -a world:anyone:cr /s/masked /open")
-        .success();
-    let acl = fixture.run("-q getAcl /open/a").success();
+        .expect_success();
+    let acl = fixture.run("-q getAcl /open/a").expect_success();
     assert_eq!(acl, "'world,'anyone\n: cr\n");
     Ok(())
 }
@@ -710,6 +722,11 @@ pub(crate) fn control_characters_are_escaped_on_a_terminal() -> Result<(), SkipR
     let output = fixture.type_on_terminal(fixture.home.path(), &["get /a", "ls /a", "tree /a"])?;
     assert!(output.contains(r"\u{1b}]0;title\u{7}"), "{output}");
     assert_eq!(output.matches(r"x\u{202e}y").count(), 2, "{output}");
-    assert!(fixture.run("get /a").success().contains("\x1b]0;title\x07"));
+    assert!(
+        fixture
+            .run("get /a")
+            .expect_success()
+            .contains("\x1b]0;title\x07")
+    );
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::comparison::TestOutcome;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{compile_java_sources, driver_source_path};
 use compat_tests::suite::SkipReason;
 
@@ -76,9 +77,8 @@ pub(crate) fn python_example_fails_as_documented_until_fixed() -> Result<(), Ski
     for (point, expected) in [("", &report), (point.trim(), &single)] {
         let output = pytest(&project, &python)
             .env("OXKEEPER_FAULT_POINT", point)
-            .output();
-        let output = output.expect("run pytest");
-        let text = String::from_utf8_lossy(&output.stdout);
+            .capture();
+        let text = &output.stdout;
         assert!(!output.status.success(), "{text}");
         assert!(expected.lines().all(|line| text.contains(line)), "{text}");
     }
@@ -125,8 +125,8 @@ pub(crate) fn python_helper_finds_bugs_at_idle_points() -> Result<(), SkipReason
         let output = example
             .arg("test_example.py")
             .env("RECOVERS", recovers)
-            .output();
-        let text = String::from_utf8(output.expect("run pytest").stdout).expect("text");
+            .capture();
+        let text = output.expect_utf8().stdout;
         assert!(expected.iter().all(|part| text.contains(part)), "{text}");
     }
     project.assert_no_leftover_processes_or_dirs();

@@ -5,6 +5,7 @@ use std::fs;
 use compat_tests::apache::ApacheVersion;
 use compat_tests::cache;
 use compat_tests::comparison::TestOutcome;
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{assert_succeeds, compile_java_sources, driver_source_path};
 use compat_tests::suite::SkipReason;
@@ -109,15 +110,15 @@ pub(crate) fn java_adapters_never_start_apache_silently() -> Result<(), SkipReas
         configure_java_command(&project, &mut java, &format!("classes:{first}:{second}"));
         java.args(option)
             .args(["WhichServer", &port.number().to_string()]);
-        let output = java.output().expect("run the command");
+        let output = java.capture();
         let started = if !output.status.success() {
             Nothing
-        } else if String::from_utf8_lossy(&output.stdout).contains("-oxkeeper") {
+        } else if output.stdout.contains("-oxkeeper") {
             Oxkeeper
         } else {
             Apache
         };
-        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = &output.stderr;
         let reports = stderr
             .lines()
             .filter(|line| line.starts_with("oxkeeper") && line.contains(message));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use compat_tests::cache;
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{assert_succeeds, command_with_timeout};
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::suite::SkipReason;
@@ -202,11 +203,8 @@ pub(crate) fn read_docs_example(language: &str) -> String {
 /// Runs a command that must succeed, and returns its output.
 #[track_caller]
 pub(crate) fn run_and_capture_stdout(command: &mut Command) -> String {
-    let output = command
-        .stderr(Stdio::inherit())
-        .output()
-        .expect("run the command");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    let output = command.stderr(Stdio::inherit()).capture();
+    let text = output.stdout;
     assert!(output.status.success(), "{command:?}:\n{text}");
     text
 }

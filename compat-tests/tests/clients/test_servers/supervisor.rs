@@ -8,6 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Instant;
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::Client;
@@ -222,21 +223,17 @@ pub(crate) fn failed_start_reports_the_cause() -> Result<(), SkipReason> {
             "sslQuorum: not supported in",
         ),
     ] {
-        let output = test_server_command(&project, arguments)
-            .output()
-            .expect("run the command");
-        let response = read_line(&mut &output.stdout[..]);
+        let output = test_server_command(&project, arguments).capture();
+        let response = read_line(&mut output.stdout.as_bytes());
         assert!(
             response.starts_with("error ") && response.contains(printed),
             "{response}"
         );
-        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(output.code(), Some(1));
         project.assert_no_leftover_processes_or_dirs();
     }
-    let output = test_server_command(&project, &["tikTime=100"])
-        .output()
-        .expect("run the command");
-    assert!(read_line(&mut &output.stderr[..]).contains("tikTime"));
+    let output = test_server_command(&project, &["tikTime=100"]).capture();
+    assert!(read_line(&mut output.stderr.as_bytes()).contains("tikTime"));
     Ok(())
 }
 

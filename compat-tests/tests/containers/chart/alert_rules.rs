@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::suite::SkipReason;
 use serde_json::{Value, json};
 
@@ -91,7 +92,7 @@ pub(crate) fn alert_rules_fire_on_missing_pods() -> Result<(), SkipReason> {
         command
             .args(["test", "rules"])
             .arg(home.path().join("test.json"));
-        let output = command.output().expect("run the command");
+        let output = command.capture();
         assert!(output.status.success(), "{ups:?}: {output:?}");
     }
     Ok(())

@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
@@ -114,7 +115,7 @@ pub(crate) fn backup_job_reaches_the_leader_with_tls_and_sasl() -> Result<(), Sk
     }
     let wrong = [servers, ("ZOO_QUORUM_LEARNER_PASSWORD", "wrong")];
     let output = run_job(&release, home.path(), &wrong);
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(output.code(), Some(1), "{output:?}");
     assert_single_backup(home.path());
     Ok(())
 }
@@ -146,7 +147,7 @@ pub(crate) fn backup_job_reads_the_volumes_of_a_single_replica() -> Result<(), S
 }
 
 /// Runs the job's container command. Each volume is the directory of that name in `home`.
-fn run_job(release: &HelmRelease, home: &Path, overrides: &[(&str, &str)]) -> Output {
+fn run_job(release: &HelmRelease, home: &Path, overrides: &[(&str, &str)]) -> CommandOutput {
     let spec = &job_pod(release)["spec"];
     let container = find_by_name(&spec["containers"], "backup");
     let mut mounts = Vec::new();
@@ -189,8 +190,7 @@ fn run_job(release: &HelmRelease, home: &Path, overrides: &[(&str, &str)]) -> Ou
             command.env(name, on_host(value));
         }
     }
-    let output = command.envs(overrides.iter().copied()).output();
-    output.expect("run the binary")
+    command.envs(overrides.iter().copied()).capture()
 }
 
 /// Asserts that the backup volume has exactly one file, a backup that contains `/kept`.
@@ -202,8 +202,7 @@ fn assert_single_backup(home: &Path) {
         .collect();
     assert_eq!(files.len(), 1, "{files:?}");
     let mut dump = Command::new(oxkeeper_binary());
-    let output = dump.args(["snapshot", "dump"]).arg(&files[0]).output();
-    let output = output.expect("run the binary");
-    let znodes = String::from_utf8_lossy(&output.stdout);
+    let output = dump.args(["snapshot", "dump"]).arg(&files[0]).capture();
+    let znodes = &output.stdout;
     assert!(znodes.contains("/kept"), "{output:?}");
 }

@@ -5,9 +5,8 @@ use std::process::Command;
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::cache;
-use compat_tests::containers::{
-    CommandOutput, Container, DROP_IN_IMAGE, engine, volume_option, wait_until,
-};
+use compat_tests::containers::{Container, DROP_IN_IMAGE, engine, volume_option, wait_until};
+use compat_tests::output::Capture as _;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{self, op};
@@ -113,7 +112,7 @@ pub(crate) fn tls_and_sasl_come_from_secrets() -> Result<(), SkipReason> {
     );
     set.pods[&1]
         .run_bash(&create)
-        .assert_exit(0, "Created /bob");
+        .expect_exit(0, &["Created /bob"]);
     assert!(
         set.pods[&1]
             .send_request(9141, "GET /metrics HTTP/1.0\r\n\r\n")
@@ -130,7 +129,7 @@ pub(crate) fn tls_and_sasl_come_from_secrets() -> Result<(), SkipReason> {
         set.pod_host_name(2)
     );
     wait_until("the new certificate is shown", || {
-        set.pods[&1].run_bash(&word).text.contains("Mode: ")
+        set.pods[&1].run_bash(&word).text().contains("Mode: ")
     });
     Ok(())
 }
@@ -139,10 +138,10 @@ pub(crate) fn tls_and_sasl_come_from_secrets() -> Result<(), SkipReason> {
 /// configuration matches Bitnami's Helm chart.
 fn start_apache_pod(set: &StatefulSet, ordinal: u64) -> Result<Container, SkipReason> {
     let jars = cache::server_jars(ApacheVersion::V3_9_5)?;
-    let settings = CommandOutput::capture(
-        Command::new("java").args(["-XshowSettings:properties", "-version"]),
-    )
-    .text;
+    let settings = Command::new("java")
+        .args(["-XshowSettings:properties", "-version"])
+        .capture()
+        .text();
     let home = settings
         .lines()
         .find_map(|line| line.trim().strip_prefix("java.home = "));
@@ -226,7 +225,7 @@ pub(crate) fn different_volume_layout_is_reported_and_configurable() -> Result<(
             .remove(&0)
             .expect("a pod")
             .wait_for_exit()
-            .assert_exit(1, advice);
+            .expect_exit(1, &[advice]);
         Ok(())
     };
     refused(&values, "/bitnami/zookeeper contains snapshots or logs")?;
@@ -241,6 +240,6 @@ pub(crate) fn different_volume_layout_is_reported_and_configurable() -> Result<(
     // The pod exits with its server, so that Kubernetes restarts it.
     let pod = set.pods.remove(&0).expect("a pod");
     pod.run_bash("kill -KILL $(ps -o pid= --ppid 1)");
-    pod.wait_for_exit().assert_exit(1, "the server exited");
+    pod.wait_for_exit().expect_exit(1, &["the server exited"]);
     Ok(())
 }

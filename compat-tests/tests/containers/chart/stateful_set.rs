@@ -58,7 +58,7 @@ impl StatefulSet {
             .as_u64()
             .expect("a number");
         for pod in self.pods.split_off(&replicas).into_values() {
-            pod.stop().assert_exit(0, "");
+            pod.stop().expect_exit(0, &[]);
         }
         for ordinal in (0..replicas).rev() {
             if !self.pods.contains_key(&ordinal) {
@@ -78,7 +78,7 @@ impl StatefulSet {
         let command: Vec<_> = iter_array(&self.release.container_spec()[probe]["exec"]["command"])
             .map(expect_str)
             .collect();
-        self.pods[&ordinal].exec(&command).code == Some(0)
+        self.pods[&ordinal].exec(&command).code() == Some(0)
     }
 
     /// Waits until every pod is ready and all pods form one ensemble.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
+use compat_tests::programs::expect_success;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
-
-use super::expect_success;
 
 pub(crate) fn systemd_unit_keeps_verified_backups() -> Result<(), SkipReason> {
     let root = cache::repository_root();
@@ -35,13 +35,13 @@ pub(crate) fn systemd_unit_keeps_verified_backups() -> Result<(), SkipReason> {
             .env("BACKUP_FILE", backups.path().join("zk.tar"))
             .env("BACKUP_KEEP", keep)
             .current_dir(&root)
-            .output();
+            .capture();
         let entries = fs::read_dir(&backups).expect("list the directory");
         let mut files: Vec<PathBuf> = entries
             .map(|entry| entry.expect("an entry").path())
             .collect();
         files.sort();
-        (output.expect("run the command"), files)
+        (output, files)
     };
     let mut client = Client::connect(server.address());
     let mut written = Vec::new();
@@ -59,7 +59,7 @@ pub(crate) fn systemd_unit_keeps_verified_backups() -> Result<(), SkipReason> {
 
     let assert_fails_without_effect = |keep, code| {
         let (output, files) = run(keep);
-        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_eq!(output.code(), Some(code), "{output:?}");
         assert_eq!(files, written[1..]);
     };
     assert_fails_without_effect("0", 2);

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::output::Capture as _;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
@@ -21,14 +22,13 @@ fn run_script(dir: &Path, script: &str, code: i32, message: &str) -> String {
         .env("OX", oxkeeper_binary().canonicalize().expect("the binary"))
         .env("TMPDIR", temporary.path())
         .current_dir(dir)
-        .output()
-        .expect("run bash");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{script}: {errors}");
+        .capture();
+    let errors = &output.stderr;
+    assert_eq!(output.code(), Some(code), "{script}: {errors}");
     assert!(errors.contains(message), "{script}: {errors}");
     let left = fs::read_dir(&temporary).expect("list the directory");
     assert_eq!(left.count(), 0, "{script}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    output.stdout
 }
 
 pub(crate) fn backups_stream_through_pipes() -> Result<(), SkipReason> {

@@ -1,10 +1,10 @@
 //! Tests that the commands that traverse a server count or name every znode that they omit.
 
+use compat_tests::programs::{expect_exit, expect_success_with_stderr};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 
 use super::mock_keeper::{MockKeeper, Quirk};
-use crate::disks::export::{expect_exit, expect_success};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -38,9 +38,9 @@ fn wrong_child_counts_and_owners_hide_nothing() -> Result<(), SkipReason> {
         r#""loaded":true"#,
     ];
     expect_exit(&["copy", keeper, "--to", &to, "--json"], 0, &counts);
-    let (export, _) = expect_success(&["export", keeper, "/a"]);
-    assert_eq!(expect_success(&["export", &to, "/a"]).0, export);
-    let (found, _) = expect_success(&["shell", "-server", keeper, "find", "/a"]);
+    let (export, _) = expect_success_with_stderr(&["export", keeper, "/a"]);
+    assert_eq!(expect_success_with_stderr(&["export", &to, "/a"]).0, export);
+    let (found, _) = expect_success_with_stderr(&["shell", "-server", keeper, "find", "/a"]);
     for (path, _) in znodes {
         assert_eq!(
             export.lines().any(|line| line == path),

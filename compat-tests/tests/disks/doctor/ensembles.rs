@@ -59,7 +59,7 @@ pub(super) const ALLOWED_COMMANDS: &str = "srvr,mntr,conf,cons,hash";
 pub(super) fn findings_by_id(args: &[&str]) -> BTreeMap<String, Vec<String>> {
     let response = run_doctor(&[&["check", "--json"], args].concat());
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for line in response.out.lines() {
+    for line in response.stdout.lines() {
         let line: Value = serde_json::from_str(line).expect("parse the JSON");
         let text = |key: &str| line[key].as_str().unwrap_or_default().to_owned();
         let what = format!("{} {}", text("server"), text("what"));
@@ -67,7 +67,7 @@ pub(super) fn findings_by_id(args: &[&str]) -> BTreeMap<String, Vec<String>> {
     }
     let expected = if found.is_empty() { [0, 1] } else { [3, 4] };
     assert!(
-        response.code.is_some_and(|code| expected.contains(&code)),
+        response.code().is_some_and(|code| expected.contains(&code)),
         "{response:?}"
     );
     found
@@ -89,8 +89,8 @@ fn healthy_ensemble_has_no_findings() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     for sid in ensemble.server_ids() {
         let response = run_doctor(&["check", &ensemble.client_address(sid).to_string()]);
-        assert_eq!(response.code, Some(0), "{response:?}");
-        assert_eq!((&*response.out, &*response.err), ("", ""));
+        assert_eq!(response.code(), Some(0), "{response:?}");
+        assert_eq!((&*response.stdout, &*response.stderr), ("", ""));
     }
     Ok(())
 }
@@ -180,19 +180,20 @@ fn default_whitelist_hides_nothing_from_the_token() -> Result<(), SkipReason> {
     client.close();
     let output = check_config_of(&ensemble, 1);
     assert!(
-        !output.out.contains("CFG-1") && output.out.contains("JUTE-1 (note): response too large"),
+        !output.stdout.contains("CFG-1")
+            && output.stdout.contains("JUTE-1 (note): response too large"),
         "{output:?}"
     );
     let config = ensemble.home_dir(1).join("zoo.cfg");
     let output = run_doctor(&["check", "--json", &config.to_string_lossy()]);
-    assert!(!output.out.contains("JUTE-1"), "{output:?}");
+    assert!(!output.stdout.contains("JUTE-1"), "{output:?}");
     let response = format!(
         "note: JUTE-1: {}: a response was",
         ensemble.client_address(2)
     );
-    assert!(output.err.contains(&response), "{output:?}");
+    assert!(output.stderr.contains(&response), "{output:?}");
     assert!(
-        output.err.contains("syncLimit=77") && !output.err.contains("whitelist"),
+        output.stderr.contains("syncLimit=77") && !output.stderr.contains("whitelist"),
         "{output:?}"
     );
 
@@ -201,7 +202,9 @@ fn default_whitelist_hides_nothing_from_the_token() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     let output = check_config_of(&ensemble, 1);
     assert!(
-        output.out.contains("jute.maxbuffer is 1500000 on server.3"),
+        output
+            .stdout
+            .contains("jute.maxbuffer is 1500000 on server.3"),
         "{output:?}"
     );
     Ok(())
@@ -219,19 +222,21 @@ fn edited_members_are_reported_unless_they_are_dynamic() -> Result<(), SkipReaso
             |line: &&str| line.starts_with("server.") || line.starts_with("dynamicConfig");
         let rest = String::from_iter(text.split_inclusive('\n').filter(|line| !is_member(line)));
         let output = check_config_of(&ensemble, 1);
-        assert!(!output.out.contains("CFG-1"), "{output:?}");
+        assert!(!output.stdout.contains("CFG-1"), "{output:?}");
 
         fs::write(&path, format!("{rest}{}", lines[..2].concat())).expect("write zoo.cfg");
         let output = check_config_of(&ensemble, 1);
         let is_reported = output
-            .out
+            .stdout
             .contains("since this member started, in server.3");
         assert_eq!(is_reported, !is_dynamic, "{output:?}");
 
         fs::write(&path, format!("{rest}{}", lines[0])).expect("write zoo.cfg");
         let output = check_config_of(&ensemble, 1);
         assert!(
-            output.out.contains("would run standalone after a restart"),
+            output
+                .stdout
+                .contains("would run standalone after a restart"),
             "{output:?}"
         );
     }
@@ -367,7 +372,7 @@ fn disabled_four_letter_words_are_reported() -> Result<(), SkipReason> {
     let ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     let response = run_doctor(&["check", &ensemble.client_address(1).to_string()]);
     assert_eq!(
-        (response.code, &*response.out),
+        (response.code(), &*response.stdout),
         (Some(1), ""),
         "{response:?}"
     );
@@ -376,7 +381,7 @@ fn disabled_four_letter_words_are_reported() -> Result<(), SkipReason> {
             "{}: 4lw.commands.whitelist does not allow",
             ensemble.client_address(sid)
         );
-        assert!(response.err.contains(&printed), "{response:?}");
+        assert!(response.stderr.contains(&printed), "{response:?}");
     }
     Ok(())
 }
@@ -399,10 +404,10 @@ fn other_service_on_the_port_is_reported() -> Result<(), SkipReason> {
     });
     let response = run_doctor(&["check", &asked.join(",")]);
     let _stream = browser.join().expect("the thread does not panic");
-    assert_eq!(response.code, Some(3), "{response:?}");
+    assert_eq!(response.code(), Some(3), "{response:?}");
     for (text, at, printed) in [
-        (&response.err, &asked[0], "an HTTP server is listening"),
-        (&response.out, &asked[1], "no response within"),
+        (&response.stderr, &asked[0], "an HTTP server is listening"),
+        (&response.stdout, &asked[1], "no response within"),
     ] {
         let named = text.lines().find(|line| line.contains(&**at));
         assert!(
@@ -506,11 +511,11 @@ fn failed_start_is_quoted_from_the_server_log() -> Result<(), SkipReason> {
             .wait_for_exit(compat_tests::wire::WAIT_TIMEOUT);
         let log = home.path().join("server.log").display().to_string();
         let output = run_doctor(&["check", &log]);
-        assert_eq!(output.code, Some(3), "{output:?}");
-        let quoted = output.out.strip_prefix("PORT-1 (problem)");
+        assert_eq!(output.code(), Some(3), "{output:?}");
+        let quoted = output.stdout.strip_prefix("PORT-1 (problem)");
         let quoted = quoted
             .and_then(|text| text.lines().nth(1))
-            .expect(&output.out);
+            .expect(&output.stdout);
         assert!(
             quoted.contains("exited with an error") && quoted.contains("Address already in use"),
             "{output:?}"

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::fixtures;
+use compat_tests::output::CommandOutput;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use serde_json::Value;
 
-use super::{CommandOutput, run_doctor};
+use super::run_doctor;
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -97,18 +98,25 @@ impl DataDirFixture {
     #[track_caller]
     fn find_fault_ids(&self) -> BTreeSet<String> {
         let (json, text) = (self.run(&["check"], &["--json"]), self.run(&["check"], &[]));
-        assert_eq!((json.code, &json.err), (text.code, &text.err), "{text:?}");
-        let found = json.out.lines().map(|line| {
+        assert_eq!(
+            (json.code(), &json.stderr),
+            (text.code(), &text.stderr),
+            "{text:?}"
+        );
+        let found = json.stdout.lines().map(|line| {
             let found: Value = serde_json::from_str(line).expect("parse the JSON");
             let id = found["id"].as_str().expect("an id").to_owned();
-            assert!(text.out.contains(&format!("{id} (")), "{text:?}");
+            assert!(text.stdout.contains(&format!("{id} (")), "{text:?}");
             id
         });
         let found: BTreeSet<_> = found.collect();
         if found.is_empty() {
-            assert_eq!((text.code, &*text.out, &*text.err), (Some(0), "", ""))
+            assert_eq!(
+                (text.code(), &*text.stdout, &*text.stderr),
+                (Some(0), "", "")
+            )
         } else {
-            assert!([Some(3), Some(4)].contains(&text.code), "{text:?}")
+            assert!([Some(3), Some(4)].contains(&text.code()), "{text:?}")
         }
         found
     }
@@ -166,22 +174,22 @@ fn repaired_directories_load_on_both_servers() -> Result<(), SkipReason> {
         let data = DataDirFixture::unpack(name);
         let before = read_all_files(&data);
         let shown = data.run(&["repair", id], &[]);
-        assert_eq!(shown.code, Some(3), "{name}: {shown:?}");
+        assert_eq!(shown.code(), Some(3), "{name}: {shown:?}");
         assert!(
             before == read_all_files(&data),
             "{name}: modified without --yes"
         );
         let mut done = data.run(&["repair", id], &["--yes"]);
-        if done.code == Some(3) {
-            assert!(done.out.contains("--give-up"), "{name}: {done:?}");
+        if done.code() == Some(3) {
+            assert!(done.stdout.contains("--give-up"), "{name}: {done:?}");
             assert!(
                 before == read_all_files(&data),
                 "{name}: modified without --give-up"
             );
             done = data.run(&["repair", id], &["--yes", "--give-up"]);
         }
-        assert_eq!(done.code, Some(0), "{name}: {done:?}");
-        let quarantined = done.out.contains("oxkeeper.quarantine");
+        assert_eq!(done.code(), Some(0), "{name}: {done:?}");
+        let quarantined = done.stdout.contains("oxkeeper.quarantine");
         let left = BTreeSet::from_iter(quarantined.then(|| "DIR-4".to_owned()));
         assert_eq!(data.find_fault_ids(), left, "{name}: {done:?}");
         let kept = read_all_files(&data);
@@ -196,8 +204,11 @@ fn repaired_directories_load_on_both_servers() -> Result<(), SkipReason> {
             lost[0].0
         );
         let again = data.run(&["repair", id], &["--yes"]);
-        assert_eq!(again.code, Some(0), "{name}: {again:?}");
-        assert!(again.out.contains("nothing to repair"), "{name}: {again:?}");
+        assert_eq!(again.code(), Some(0), "{name}: {again:?}");
+        assert!(
+            again.stdout.contains("nothing to repair"),
+            "{name}: {again:?}"
+        );
         repaired += 1;
         // Several corrupt directories are the same once they are repaired.
         let files = fs::read_dir(data.logs.join("version-2")).expect("list the directory");

@@ -13,9 +13,8 @@ mod lost_files;
 mod offline_faults;
 mod online_faults;
 
-use std::process::{Command, Output};
-
-use compat_tests::server::oxkeeper_binary;
+use compat_tests::output::{Capture as _, CommandOutput};
+use compat_tests::programs::oxkeeper_command;
 use compat_tests::suite::TestCase;
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -34,24 +33,5 @@ fn run_doctor(args: &[&str]) -> CommandOutput {
 }
 
 fn run_oxkeeper(args: &[&str]) -> CommandOutput {
-    let run = Command::new(oxkeeper_binary()).args(args).output();
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = run.expect("the tool can be run");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    CommandOutput {
-        code: status.code(),
-        out: text(stdout),
-        err: text(stderr),
-    }
-}
-
-/// The exit code and output of a command.
-#[derive(Debug)]
-struct CommandOutput {
-    code: Option<i32>,
-    out: String,
-    err: String,
+    oxkeeper_command(args).capture().expect_utf8()
 }

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::fixtures;
+use compat_tests::output::CommandOutput;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
-use super::{CommandOutput, run_doctor, run_oxkeeper};
+use super::{run_doctor, run_oxkeeper};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -77,17 +78,17 @@ fn assert_doctor_reports_fault(
     let mut arguments = vec!["check"];
     arguments.extend(targets.iter().map(|target| path_to_str(target)));
     let found = run_doctor(&arguments);
-    assert!([Some(3), Some(4)].contains(&found.code), "{found:?}");
+    assert!([Some(3), Some(4)].contains(&found.code()), "{found:?}");
     let named = found
-        .out
+        .stdout
         .lines()
         .filter(|line| line.contains(" (problem): ") || line.contains(" (warning): "));
     let named: Vec<_> = named.filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(named, [fault_id], "{found:?}");
-    assert!(found.out.contains(expected_text), "{found:?}");
+    assert!(found.stdout.contains(expected_text), "{found:?}");
     let explained = run_doctor(&["explain", fault_id]);
     assert!(
-        explained.out.starts_with(&format!("{fault_id}: ")),
+        explained.stdout.starts_with(&format!("{fault_id}: ")),
         "{explained:?}"
     );
     found
@@ -98,17 +99,20 @@ fn assert_healthy(targets: &[&Path]) {
     let mut arguments = vec!["check"];
     arguments.extend(targets.iter().map(|target| path_to_str(target)));
     let found = run_doctor(&arguments);
-    assert_eq!((found.code, &*found.out, &*found.err), (Some(0), "", ""));
+    assert_eq!(
+        (found.code(), &*found.stdout, &*found.stderr),
+        (Some(0), "", "")
+    );
 }
 
 #[track_caller]
 fn assert_fault_is_repaired(fault_id: &str, data_dir: &Path, args: &[&str]) {
     let arguments = [&["repair", fault_id, path_to_str(data_dir), "--yes"], args].concat();
     let repaired = run_doctor(&arguments);
-    assert_eq!(repaired.code, Some(0), "{repaired:?}");
-    if repaired.out.contains("oxkeeper.quarantine") {
+    assert_eq!(repaired.code(), Some(0), "{repaired:?}");
+    if repaired.stdout.contains("oxkeeper.quarantine") {
         let found = run_doctor(&["check", path_to_str(data_dir)]);
-        assert!(found.out.contains("DIR-4 (warning)"), "{found:?}");
+        assert!(found.stdout.contains("DIR-4 (warning)"), "{found:?}");
         delete_quarantine(data_dir);
     }
 }
@@ -163,8 +167,11 @@ fn recover_handles_a_corrupt_log() -> Result<(), SkipReason> {
     let recover = |args: &[&str]| run_oxkeeper(&[&["recover", path_to_str(&data)], args].concat());
     let server = setup.start()?;
     let refused = recover(&["--yes"]);
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.err.contains("stop the server first"), "{refused:?}");
+    assert_eq!(refused.code(), Some(1), "{refused:?}");
+    assert!(
+        refused.stderr.contains("stop the server first"),
+        "{refused:?}"
+    );
     let mut client = Client::connect(server.address());
     client.create("/third", b"x", 0);
     client.close();
@@ -184,8 +191,8 @@ fn recover_handles_a_corrupt_log() -> Result<(), SkipReason> {
 
     let before = files_with_prefix(&data, "");
     let shown = recover(&[]);
-    assert_eq!(shown.code, Some(3), "{shown:?}");
-    assert!(shown.out.contains("Gives up: transaction"), "{shown:?}");
+    assert_eq!(shown.code(), Some(3), "{shown:?}");
+    assert!(shown.stdout.contains("Gives up: transaction"), "{shown:?}");
     assert_eq!(
         (files_with_prefix(&data, ""), fs::read(&log).ok()),
         (before, Some(content))
@@ -197,19 +204,19 @@ fn recover_handles_a_corrupt_log() -> Result<(), SkipReason> {
         .iter()
         .try_for_each(|path| chown(path, Some(1234), Some(1234)));
     let done = recover(&["--yes"]);
-    assert_eq!(done.code, Some(0), "{done:?}");
-    assert!(done.out.contains("start the server"), "{done:?}");
+    assert_eq!(done.code(), Some(0), "{done:?}");
+    assert!(done.stdout.contains("start the server"), "{done:?}");
     let owner = |path: &Path| path.metadata().expect("read the file metadata").uid();
     for file in files_with_prefix(&data, "") {
         assert_eq!(owner(&file), owner(&data.join("version-2")), "{file:?}");
     }
     let found = assert_doctor_reports_fault("DIR-4", "1-doctor", &[&data]);
     let (_, entry) = found
-        .out
+        .stdout
         .split_once("oxkeeper log dump ")
         .expect("a command");
     let dump = run_oxkeeper(&["log", "dump", entry.lines().next().expect("a path")]);
-    assert!(dump.out.contains("closeSession"), "{dump:?}");
+    assert!(dump.stdout.contains("closeSession"), "{dump:?}");
 
     let server = setup
         .with_config("4lw.commands.whitelist", "srvr,mntr")
@@ -217,9 +224,12 @@ fn recover_handles_a_corrupt_log() -> Result<(), SkipReason> {
     let mut client = Client::connect(server.address());
     assert!(client.get("/second").is_some() && client.get("/third").is_none());
     let status = run_oxkeeper(&["status", path_to_str(&home.path().join("zoo.cfg"))]);
-    let (_, cluster) = status.err.split_once("Cluster ID: ").expect(&status.err);
-    assert!(done.out.contains(cluster), "{status:?} {done:?}");
-    assert!(status.out.ends_with("Mode: standalone\n"), "{status:?}");
+    let (_, cluster) = status
+        .stderr
+        .split_once("Cluster ID: ")
+        .expect(&status.stderr);
+    assert!(done.stdout.contains(cluster), "{status:?} {done:?}");
+    assert!(status.stdout.ends_with("Mode: standalone\n"), "{status:?}");
     server.terminate();
     Ok(())
 }
@@ -262,7 +272,7 @@ fn misplaced_log_is_detected() -> Result<(), SkipReason> {
     fs::remove_file(stray).expect("remove the file");
     // Without dataLogDir, only half of the data is present.
     let half = run_doctor(&["check", path_to_str(&data)]);
-    assert!([Some(1), Some(3)].contains(&half.code), "{half:?}");
+    assert!([Some(1), Some(3)].contains(&half.code()), "{half:?}");
     Ok(())
 }
 
@@ -317,10 +327,10 @@ fn repair_resumes_after_a_full_disk() -> Result<(), SkipReason> {
         "the disk is full"
     );
     let found = run_doctor(&["check", path_to_str(&data)]);
-    assert!(found.out.contains("DISK-1 (problem)"), "{found:?}");
+    assert!(found.stdout.contains("DISK-1 (problem)"), "{found:?}");
     let refused = run_doctor(&["repair", "LOG-2", path_to_str(&data), "--yes", "--give-up"]);
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.err.contains("No space left"), "{refused:?}");
+    assert_eq!(refused.code(), Some(1), "{refused:?}");
+    assert!(refused.stderr.contains("No space left"), "{refused:?}");
     drop(full);
     fs::remove_file(filling).expect("remove the file");
     // The failed repair has quarantined the log and left the original in place.
@@ -428,9 +438,9 @@ fn directory_in_use_is_not_repaired() -> Result<(), SkipReason> {
             }
         }
         let refused = run_doctor(&["repair", "LOG-1", path_to_str(&data), "--yes"]);
-        assert_eq!(refused.code, Some(1), "{kind}: {refused:?}");
+        assert_eq!(refused.code(), Some(1), "{kind}: {refused:?}");
         assert!(
-            refused.err.contains("stop the server first"),
+            refused.stderr.contains("stop the server first"),
             "{kind}: {refused:?}"
         );
         client.close();
@@ -451,8 +461,12 @@ fn wrong_path_is_explained() -> Result<(), SkipReason> {
     ] {
         for words_before in [&["check"][..], &["repair", "LOG-2"]] {
             let refused = run_doctor(&[words_before, &[path_to_str(&path)]].concat());
-            assert_eq!((refused.code, &*refused.out), (Some(1), ""), "{refused:?}");
-            assert!(refused.err.contains(args), "{refused:?}");
+            assert_eq!(
+                (refused.code(), &*refused.stdout),
+                (Some(1), ""),
+                "{refused:?}"
+            );
+            assert!(refused.stderr.contains(args), "{refused:?}");
         }
     }
     for args in [
@@ -460,12 +474,12 @@ fn wrong_path_is_explained() -> Result<(), SkipReason> {
         &["repair", "LOG-2"],
         &["check", "--fix"],
     ] {
-        assert_eq!(run_doctor(args).code, Some(2), "{args:?}");
+        assert_eq!(run_doctor(args).code(), Some(2), "{args:?}");
     }
     let by_hand = run_doctor(&["repair", "conn-1", path_to_str(&data)]);
-    assert_eq!(by_hand.code, Some(1));
+    assert_eq!(by_hand.code(), Some(1));
     assert!(
-        by_hand.err.contains("raise `maxClientCnxns`"),
+        by_hand.stderr.contains("raise `maxClientCnxns`"),
         "{by_hand:?}"
     );
     Ok(())

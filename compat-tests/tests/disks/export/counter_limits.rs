@@ -4,13 +4,14 @@ use std::path::Path;
 use std::{fs, thread};
 
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::programs::expect_exit;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
-use super::{expect_exit, server_setup, start};
+use super::{server_setup, start};
 
 /// An alarm threshold that exceeds the free space of any volume.
 const HUGE_THRESHOLD_MB: &str = "2000000000";

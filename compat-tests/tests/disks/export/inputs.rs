@@ -5,13 +5,13 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder};
-use compat_tests::programs::expect_failure;
+use compat_tests::programs::{expect_exit, expect_failure, expect_success_with_stderr};
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op, set_acl_body};
 
-use super::{expect_exit, expect_success, start};
+use super::start;
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -35,11 +35,11 @@ fn chroot_selects_a_subtree() -> Result<(), SkipReason> {
     let [file, copy, backup, config] = ["export", "copy", "backup.tar", "server/zoo.cfg"]
         .map(|name| home.path().join(name).display().to_string());
     assert_eq!(
-        expect_success(&["export", &kafka, "/brokers"]),
-        expect_success(&["export", &address, "/prod/kafka/brokers"])
+        expect_success_with_stderr(&["export", &kafka, "/brokers"]),
+        expect_success_with_stderr(&["export", &address, "/prod/kafka/brokers"])
     );
-    expect_success(&["export", &kafka, "/", "--to", &file]);
-    expect_success(&["backup", &config, &backup]);
+    expect_success_with_stderr(&["export", &kafka, "/", "--to", &file]);
+    expect_success_with_stderr(&["backup", &config, &backup]);
     expect_exit(
         &["copy", &kafka, "--to", &copy],
         0,

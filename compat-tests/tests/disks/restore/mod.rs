@@ -21,7 +21,7 @@ use std::time::Duration;
 use compat_tests::cache;
 use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::faults;
-use compat_tests::programs::{expect_failure, expect_success, run_oxkeeper};
+use compat_tests::programs::{expect_exit, expect_failure, expect_success, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::state::read_session_dump;
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
@@ -196,7 +196,7 @@ fn clients_reconnect_after_ensemble_restore() -> Result<(), SkipReason> {
     let (from, to) = (ensemble.data_dir(leader), restored.display().to_string());
     let from = from.display().to_string();
     expect_success(&["restore", &from, "--at", &then, "--to", &to]);
-    crate::disks::export::expect_exit(&["export", &to, "/"], 0, &["\n/kept\n"]);
+    expect_exit(&["export", &to, "/"], 0, &["\n/kept\n"]);
     for sid in ensemble.server_ids() {
         let data = ensemble.data_dir(sid);
         fs::remove_dir_all(&data).expect("remove the directory");
@@ -289,7 +289,7 @@ fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
     let config = home.path().join("zoo.cfg").display().to_string();
     let reported = run_oxkeeper(&["history", &config, "/app/c"]);
     assert!(reported.status.success(), "{reported:?}");
-    let reported = String::from_utf8_lossy(&reported.stdout);
+    let reported = &reported.stdout;
     let lines: Vec<&str> = reported.lines().collect();
     assert_eq!(lines.len(), 3, "{reported}");
     assert!(lines[0].contains("created \"3\", version 0"), "{reported}");
@@ -432,13 +432,12 @@ fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
     let (_, proven) = refused.split_once("--at ").expect("another state is named");
     let proven = proven.split('.').next().expect("a zxid");
     expect_success(&["restore", &data, "--at", proven, "--to", &to]);
-    crate::disks::export::expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
+    expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
 
     for (source, code) in [(&data, 3), (&to, 0)] {
         let file = format!("{to}{code}.tar");
-        crate::disks::export::expect_exit(&["backup", source, &file], code, &[]);
-        let verified =
-            crate::disks::export::expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
+        expect_exit(&["backup", source, &file], code, &[]);
+        let verified = expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
         assert_eq!(
             verified.contains("digest mismatch"),
             code == 3,

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::programs::{
-    ClientProgram, driver_source_path, expect_success, java_command, kazoo_command,
+    ClientProgram, driver_source_path, expect_exit, expect_success, java_command, kazoo_command,
 };
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, OPEN_ACL, op};
 use compat_tests::{cache, jvm};
-
-use crate::disks::export::expect_exit;
 
 /// No session times out during a test, on the server or in the client.
 const TIMEOUT_MS: i32 = 900_000;

@@ -5,11 +5,10 @@ mod oracle;
 pub(super) mod random;
 pub(super) mod scenarios;
 
+use compat_tests::programs::expect_exit;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
-
-use crate::disks::export::expect_exit;
 
 pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");

@@ -10,7 +10,7 @@ use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
 /// Returns the rows of the table, without their times.
 fn read_table(target: &str, options: &[&str]) -> Vec<String> {
     let output = run_oxkeeper(&[&["history", target, "/", "--recursive"], options].concat());
-    let text = String::from_utf8_lossy(&output.stderr);
+    let text = &output.stderr;
     assert!(output.status.success(), "{text}");
     let rows = text.lines().skip_while(|line| !line.starts_with("HOST"));
     let rows = rows.skip(1).map(|row| {

@@ -10,9 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
 use compat_tests::http::{send, send_request};
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::programs::oxkeeper_command;
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, WAIT_TIMEOUT, create_request_body, op};
 use serde_json::{Value, json};
@@ -28,43 +30,19 @@ const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
     ("diskAlarmThresholdInMb", "0"),
 ];
 
-#[derive(Debug)]
-pub(crate) struct Run {
-    code: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
-impl Run {
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.stdout).unwrap_or_default()
-    }
-
-    #[track_caller]
-    fn assert_failure(&self, message: &str) {
-        assert!(
-            self.code == Some(1) && self.stderr.contains(message),
-            "{self:?}"
-        );
-    }
-}
-
-pub(crate) fn cluster(arguments: &[&str]) -> Run {
-    let mut command = Command::new(oxkeeper_binary());
-    let output = command.arg("cluster").args(arguments).output();
-    let output = output.expect("run the command");
-    Run {
-        code: output.status.code(),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+pub(crate) fn cluster(arguments: &[&str]) -> CommandOutput {
+    oxkeeper_command(&["cluster"]).args(arguments).capture()
 }
 
 /// Repeats a query until it exits with `code` and its output is accepted.
 #[track_caller]
-pub(crate) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
+pub(crate) fn wait_for_run(
+    arguments: &[&str],
+    code: i32,
+    accept: impl Fn(&CommandOutput) -> bool,
+) -> CommandOutput {
     /// Prints the last result if the wait fails.
-    struct LastRun(Option<Run>);
+    struct LastRun(Option<CommandOutput>);
     impl Drop for LastRun {
         fn drop(&mut self) {
             if std::thread::panicking() {
@@ -75,7 +53,8 @@ pub(crate) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) 
     let mut last = LastRun(None);
     wait_for(&format!("cluster {arguments:?}"), || {
         last.0 = Some(cluster(arguments));
-        last.0.take_if(|run| run.code == Some(code) && accept(run))
+        last.0
+            .take_if(|run| run.code() == Some(code) && accept(run))
     })
 }
 
@@ -168,7 +147,7 @@ pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {
     // Without a transaction, a member that loses its leader denies anonymous callers.
     connect(ensemble.client_address(asked));
     ensemble.kill(dead);
-    let degraded = |run: &Run| run.json()["failures_tolerated"] == 0;
+    let degraded = |run: &CommandOutput| run.json()["failures_tolerated"] == 0;
     let found = wait_for_run(&status, 3, degraded).json();
     assert_eq!(found["members"][dead - 1]["health"], "unavailable");
     let overview = console_json(&ports[asked - 1], "overview");
@@ -188,9 +167,9 @@ pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {
         run.json()["members"][asked - 1]["role"] == "looking"
     });
     assert_eq!(probes(), [200, 503]);
-    cluster(&["transfer-leader", &config]).assert_failure("no leader");
+    cluster(&["transfer-leader", &config]).expect_failure("no leader");
     ensemble.kill(asked);
-    cluster(&["status", &config]).assert_failure("no other member responded");
+    cluster(&["status", &config]).expect_failure("no other member responded");
     Ok(())
 }
 
@@ -222,7 +201,7 @@ pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
     let table = wait_for_run(&locks[..3], 0, |_| true).stdout;
     assert!(table.contains(&format!("holder  {holder_id}")), "{table}");
     assert!(!(table + &run.stdout).contains('\u{202e}'));
-    cluster(&["locks", &config, "/none"]).assert_failure("/none does not exist");
+    cluster(&["locks", &config, "/none"]).expect_failure("/none does not exist");
 
     let filtered = ["sessions", &config, "--json", "--filter", &waiter_id];
     let list = wait_for_run(&filtered, 0, |_| true).json();
@@ -237,7 +216,7 @@ pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
     });
 
     let killed = cluster(&["kill-session", &config, &holder_id]);
-    assert_eq!(killed.code, Some(0), "{killed:?}");
+    assert_eq!(killed.code(), Some(0), "{killed:?}");
     waiter.receive_event();
     let resumed = Client::resume_session(ensemble.client_address(2), holder.session, 600_000);
     assert_eq!(resumed.expect("a response").timeout_ms, 0);
@@ -250,7 +229,7 @@ pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
             "user=token\tip=127.0.0.1\toperation=killSession\ttarget={holder_id}\tresult=success"
         ),
     );
-    cluster(&["kill-session", &config, &holder_id]).assert_failure("does not exist");
+    cluster(&["kill-session", &config, &holder_id]).expect_failure("does not exist");
     Ok(())
 }
 
@@ -285,7 +264,7 @@ pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipRea
     assert_eq!(found["clients"][0]["users"], json!(["digest:bob"]));
     assert_eq!(found["hosts"][0]["connections"], 2);
     let killed = cluster(&["kill-session", &config, &id]);
-    assert_eq!(killed.code, Some(0), "{killed:?}");
+    assert_eq!(killed.code(), Some(0), "{killed:?}");
     let resumed = Client::resume_session(ensemble.client_address(2), flooder.session, 600_000);
     assert_eq!(resumed.expect("a response").timeout_ms, 0);
     Ok(())
@@ -299,7 +278,7 @@ pub(crate) fn leadership_is_transferred_through_any_member() -> Result<(), SkipR
     };
     let config = config_path(ensemble.home_dir(asked));
     let address = ensemble.client_address(asked).to_string();
-    cluster(&["transfer-leader", &address]).assert_failure("permission denied");
+    cluster(&["transfer-leader", &address]).expect_failure("permission denied");
     wait_for_run(&["transfer-leader", &config, "--to", "9"], 1, |run| {
         run.stderr.contains("server 9 is not a voter")
     });
@@ -375,10 +354,10 @@ pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReas
         )
     };
 
-    kill(&[]).assert_failure("permission denied");
+    kill(&[]).expect_failure("permission denied");
     kill(&["--digest-auth-file", &file("wrong", "ann:wrong")])
-        .assert_failure("does not match the server's superDigest");
-    kill(&[&sasl_login("guess")]).assert_failure("authentication failed");
+        .expect_failure("does not match the server's superDigest");
+    kill(&[&sasl_login("guess")]).expect_failure("authentication failed");
     wait_for_audit_line(
         home.path(),
         &format!(
@@ -389,7 +368,7 @@ pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReas
     for credentials in [&superuser[..], &[&sasl_login("secret")]] {
         let run = cluster(&[&["sessions", &address], credentials].concat());
         assert!(
-            run.code == Some(0) && run.stdout.contains(&victim),
+            run.code() == Some(0) && run.stdout.contains(&victim),
             "{run:?}"
         );
     }
@@ -412,10 +391,10 @@ pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReas
     assert!(!token.exists());
     let server = setup.start()?;
     let old_token = home.path().display().to_string();
-    cluster(&["sessions", &config, "--data-dir", &old_token]).assert_failure("does not belong to");
+    cluster(&["sessions", &config, "--data-dir", &old_token]).expect_failure("does not belong to");
     let killed = cluster(&["kill-session", &config, &victim]);
-    assert_eq!(killed.code, Some(0), "{killed:?}");
-    cluster(&["transfer-leader", &config]).assert_failure("standalone");
+    assert_eq!(killed.code(), Some(0), "{killed:?}");
+    cluster(&["transfer-leader", &config]).expect_failure("standalone");
     server.terminate();
     Ok(())
 }
@@ -454,7 +433,7 @@ pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason
     let log = server.wait_for_log("authentication failed");
     assert!(!log.contains(&"s".repeat(101)));
     assert_eq!(
-        cluster(&["sessions", &config_path(home.path())]).code,
+        cluster(&["sessions", &config_path(home.path())]).code(),
         Some(0)
     );
     server.terminate();
@@ -491,11 +470,11 @@ pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
     let authority = create_openssl_authority(&dir)?;
     let renew = "openssl x509 -req -in server.csr -CA trust.pem -CAkey ca.key -days 5 | \
                  cat server.key - > server.pem";
-    let output = Command::new("sh")
+    Command::new("sh")
         .args(["-c", renew])
         .current_dir(&dir)
-        .output();
-    assert!(output.expect("run the command").status.success());
+        .capture()
+        .expect_success();
     let port = ReservedPort::reserve();
     let mut setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_port_in_server_line(port.number())
@@ -511,11 +490,11 @@ pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
             .contains("the TLS certificate for clients expires in 4 days")
     });
     let sessions = cluster(&["sessions", &config]);
-    assert_eq!(sessions.code, Some(0), "{sessions:?}");
-    cluster(&["sessions", &server.address().to_string()]).assert_failure("requires TLS");
+    assert_eq!(sessions.code(), Some(0), "{sessions:?}");
+    cluster(&["sessions", &server.address().to_string()]).expect_failure("requires TLS");
     let plain = cluster(&["status", &server.address().to_string()]);
     assert!(
-        plain.code == Some(1) && !plain.stderr.contains("append true"),
+        plain.code() == Some(1) && !plain.stderr.contains("append true"),
         "{plain:?}"
     );
     server.terminate();
@@ -546,10 +525,10 @@ pub(crate) fn commands_work_in_a_mixed_ensemble() -> Result<(), SkipReason> {
         run.stdout.contains(&id) && run.stderr.contains("member 2: ")
     });
     let killed = cluster(&["kill-session", &config, &id]);
-    assert_eq!(killed.code, Some(0), "{killed:?}");
+    assert_eq!(killed.code(), Some(0), "{killed:?}");
     let resumed = Client::resume_session(ensemble.client_address(1), client.session, 600_000);
     assert_eq!(resumed.expect("a response").timeout_ms, 0);
-    cluster(&["transfer-leader", &config]).assert_failure("the leader, member 2");
+    cluster(&["transfer-leader", &config]).expect_failure("the leader, member 2");
     Ok(())
 }
 
@@ -564,7 +543,7 @@ pub(crate) fn denial_records_are_short_and_counted() -> Result<(), SkipReason> {
     let address = server.address().to_string();
     for _ in 0..15 {
         cluster(&["kill-session", &address, "0x1", "--digest-auth-file", &file])
-            .assert_failure("permission denied");
+            .expect_failure("permission denied");
     }
     let count = |line: &str| match line.split('\t').find_map(|it| it.strip_prefix("count=")) {
         Some(count) => count.parse().unwrap_or(0),
@@ -593,7 +572,7 @@ pub(crate) fn status_names_members_with_unknown_client_ports() -> Result<(), Ski
     fs::write(&config, text).expect("write the file");
     fs::write(home.path().join("myid"), "1").expect("write the file");
     let run = cluster(&["status", &config]);
-    run.assert_failure("are unknown, so they were not contacted: server.2.");
+    run.expect_failure("are unknown, so they were not contacted: server.2.");
     assert!(!run.stderr.contains("responded"), "{run:?}");
     Ok(())
 }
@@ -601,7 +580,7 @@ pub(crate) fn status_names_members_with_unknown_client_ports() -> Result<(), Ski
 pub(crate) fn timeout_suggests_the_client_port() -> Result<(), SkipReason> {
     let silent = TcpListener::bind("127.0.0.1:0").expect("bind a port");
     let address = silent.local_addr().expect("a bound socket").to_string();
-    cluster(&["status", &address]).assert_failure("Check that this is the client port");
+    cluster(&["status", &address]).expect_failure("Check that this is the client port");
     Ok(())
 }
 
@@ -619,14 +598,14 @@ pub(crate) fn kill_session_needs_only_one_free_connection() -> Result<(), SkipRe
         })
     };
     let (mut victim, other) = (occupy_slot(), occupy_slot());
-    cluster(&["status", &config]).assert_failure("maxCnxns");
+    cluster(&["status", &config]).expect_failure("maxCnxns");
     drop(other);
     let id = describe_client(&mut victim).0;
     let killed = wait_for("a free connection", || {
         Some(cluster(&["kill-session", &config, &id]))
             .filter(|run| !run.stderr.contains("maxCnxns"))
     });
-    assert_eq!(killed.code, Some(0), "{killed:?}");
+    assert_eq!(killed.code(), Some(0), "{killed:?}");
     server.terminate();
     Ok(())
 }

@@ -71,10 +71,8 @@ fn check_denials(address: SocketAddr, config: &str) {
     let host = cluster(&["events", config, "--client", "127.0.0.1"]).stdout;
     assert_contains(&host, &["different password", "does not permit"]);
 
-    let history = |options: &[&str]| {
-        let output = run_oxkeeper(&[&["history", config, "/app"], options].concat());
-        String::from_utf8_lossy(&output.stderr).into_owned()
-    };
+    let history =
+        |options: &[&str]| run_oxkeeper(&[&["history", config, "/app"], options].concat()).stderr;
     let notes = history(&["--recursive"]);
     assert_contains(
         &notes,
@@ -130,10 +128,7 @@ pub(super) fn response_that_a_client_hangs_up_on_has_its_size() -> Result<(), Sk
     owner.create("/private", b"", 0);
     owner.call_expecting_success(op::SET_ACL, &set_acl_body("/private", &acl, -1));
     let doctor = run_oxkeeper(&["doctor", "check", &config]);
-    assert_contains(
-        &String::from_utf8_lossy(&doctor.stdout),
-        &["JUTE-1", "/tokens"],
-    );
+    assert_contains(&doctor.stdout, &["JUTE-1", "/tokens"]);
     let text = cluster(&["events", &config, "--client", "127.0.0.1"]).stdout;
     assert!(!text.contains("NoAuth"), "{text}");
     Ok(())

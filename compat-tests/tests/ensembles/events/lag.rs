@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, ServerId};
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::output::CommandOutput;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{op, set_data_body};
 
 use super::requests::assert_contains;
 use crate::ensembles::console::cluster_commands::{
-    Run, cluster, config_path, connect, plan, wait_for_run,
+    cluster, config_path, connect, plan, wait_for_run,
 };
 
 /// The pace of the writer.
@@ -59,7 +60,7 @@ impl Lab {
         false
     }
 
-    fn run(&self, command: &str) -> Run {
+    fn run(&self, command: &str) -> CommandOutput {
         let config = config_path(self.ensemble.home_dir(self.leader));
         wait_for_run(&[command, &config], 0, |_| true)
     }

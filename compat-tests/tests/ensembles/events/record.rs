@@ -5,6 +5,7 @@ use std::process::Command;
 use std::thread;
 
 use compat_tests::ensemble::{Ensemble, wait_for};
+use compat_tests::output::Capture as _;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup, released_binary};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
@@ -196,10 +197,7 @@ pub(super) fn suppressed_start_is_logged_at_the_first_change() -> Result<(), Ski
     assert_eq!(log.matches("and now writes").count(), 1, "{log}");
     let [data, log] = [home.path().join("data"), path].map(|path| path.display().to_string());
     let output = run_oxkeeper(&["history", &data, "/a", "--server-log", &log]);
-    assert!(
-        String::from_utf8_lossy(&output.stdout).contains("from 127.0.0.1"),
-        "{output:?}"
-    );
+    assert!(output.stdout.contains("from 127.0.0.1"), "{output:?}");
     Ok(())
 }
 
@@ -223,16 +221,14 @@ pub(super) fn history_limits_its_wait_for_addresses() -> Result<(), SkipReason> 
         let config = config_path(ensemble.home_dir(sid));
         wait_for("the write in the log", || {
             let output = run_oxkeeper(&["history", &config, "/a", "--json"]);
-            String::from_utf8_lossy(&output.stdout)
-                .contains("create")
-                .then_some(())
+            output.stdout.contains("create").then_some(())
         });
     }
     ensemble.pause(follower);
     let history = |sid| {
         let output = run_oxkeeper(&["history", &config_path(ensemble.home_dir(sid)), "/a"]);
         assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+        output.text()
     };
     let text = history(follower);
     assert!(text.contains("no response within 4 s"), "{text}");
@@ -251,8 +247,8 @@ pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReaso
     // Members keep an event record since 0.5.
     let help = Command::new(&binary)
         .args(["help", "cluster", "events"])
-        .output();
-    let has_record = help.expect("run the release").status.success();
+        .capture();
+    let has_record = help.status.success();
     let mut ensemble = build_mixed_ensemble();
     ensemble.update_setup(2, |setup| setup.with_binary(&binary));
     check_mixed_ensemble(ensemble, if has_record { 1 } else { 2 })

@@ -41,7 +41,7 @@ fn rows(list: &Value, fields: &[&str]) -> Vec<String> {
 fn history_notes(config: &str, path: &str) -> String {
     let output = run_oxkeeper(&["history", config, path]);
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    output.stderr
 }
 
 #[track_caller]

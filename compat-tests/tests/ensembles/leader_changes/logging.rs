@@ -1,9 +1,9 @@
 //! Tests that the log tells a planned leader change from a failure.
 
-use std::process::Command;
-
 use compat_tests::ensemble::EnsembleBuilder;
-use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::output::Capture as _;
+use compat_tests::programs::oxkeeper_command;
+use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 
@@ -17,17 +17,15 @@ pub(super) fn transfer_is_not_logged_as_a_lost_connection() -> Result<(), SkipRe
     // and logs that reason instead. The vote can arrive before the leader's connection closes.
     Client::connect(ensemble.client_address(leader)).create("/data", b"", 0);
     ensemble.wait_for_same_zxid();
-    let output = Command::new(oxkeeper_binary())
-        .args([
-            "cluster",
-            "transfer-leader",
-            "--to",
-            &learners[0].to_string(),
-        ])
-        .arg(ensemble.home_dir(leader).join("zoo.cfg"))
-        .output()
-        .expect("run oxkeeper");
-    assert!(output.status.success(), "{output:?}");
+    oxkeeper_command(&[
+        "cluster",
+        "transfer-leader",
+        "--to",
+        &learners[0].to_string(),
+    ])
+    .arg(ensemble.home_dir(leader).join("zoo.cfg"))
+    .capture()
+    .expect_success();
     for sid in &learners {
         ensemble.wait_for_log(*sid, "the leader has handed over its leadership");
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, ServerId};
+use compat_tests::output::Capture as _;
 use compat_tests::ports::MemberPorts;
 use compat_tests::programs;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
@@ -50,8 +51,8 @@ fn copy_data(original: &mut Ensemble, to: &ServerSetup) {
 /// Returns whether the command succeeded, and all of its output.
 fn run_tool(args: &[&str]) -> (bool, String) {
     let mut command = programs::command_with_timeout(Duration::from_secs(60), oxkeeper_binary());
-    let output = command.args(args).output().expect("oxkeeper runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let output = command.args(args).capture();
+    let text = output.text();
     (output.status.success(), text)
 }
 

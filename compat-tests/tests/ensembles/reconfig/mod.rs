@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
 use compat_tests::history::RecordedWorkload;
+use compat_tests::output::Capture as _;
 use compat_tests::programs;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
@@ -354,10 +355,8 @@ fn zkcli_can_reconfigure() -> Result<(), SkipReason> {
         let address = ensemble.client_address(1).to_string();
         let mut command =
             programs::java_command(Duration::from_secs(60), &class_path, programs::ZKCLI_CLASS);
-        let output = command.args(["-server", &address]).args(args).output();
-        let output = output.expect("java runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        (output.status.code(), text)
+        let output = command.args(["-server", &address]).args(args).capture();
+        (output.code(), output.stdout)
     };
     let (code, text) = query(&ensemble, &["config"]);
     assert_eq!(code, Some(0), "{text}");

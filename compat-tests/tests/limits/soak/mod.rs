@@ -7,13 +7,14 @@ mod churn;
 mod samples;
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::programs::oxkeeper_command;
+use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::trend::Trend;
@@ -142,12 +143,12 @@ impl Soak {
 
     /// Takes and verifies an online backup, which an election can interrupt.
     fn back_up(&mut self) {
-        let mut command = Command::new(oxkeeper_binary());
-        command.args(["backup", "--keep", "1", &self.ensemble.connect_string()]);
+        let mut command =
+            oxkeeper_command(&["backup", "--keep", "1", &self.ensemble.connect_string()]);
         let file = self.ensemble.scratch_path("backup.tar");
-        let output = command.arg(file).output().expect("run oxkeeper");
-        let errors = String::from_utf8_lossy(&output.stderr);
-        match output.status.code() {
+        let output = command.arg(file).capture();
+        let errors = &output.stderr;
+        match output.code() {
             Some(0) => self.backups += 1,
             Some(1) => print_line(errors.trim()),
             _ => panic!("the backup ended with {}: {errors}", output.status),
@@ -178,12 +179,12 @@ impl Soak {
 
     /// Asks for a transfer, which the leader abandons if the follower is too slow.
     fn transfer(&self, leader: ServerId, to: ServerId) -> Option<LeaderChange> {
-        let mut command = Command::new(oxkeeper_binary());
-        command.args(["cluster", "transfer-leader", "--to", &to.to_string()]);
+        let mut command =
+            oxkeeper_command(&["cluster", "transfer-leader", "--to", &to.to_string()]);
         let config = self.ensemble.home_dir(leader).join("zoo.cfg");
-        let output = command.arg(config).output().expect("run oxkeeper");
+        let output = command.arg(config).capture();
         if !output.status.success() {
-            print_line(String::from_utf8_lossy(&output.stderr).trim());
+            print_line(output.stderr.trim());
         }
         output.status.success().then_some(LeaderChange::Transfer)
     }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{
     self, SecureCClient, command_with_timeout, compile_java_sources, driver_source_path,
 };
@@ -116,9 +117,8 @@ fn run_login_cases(
                 kdc.set_clock(&mut command, clock);
             }
             let before = server.read_log().len();
-            let output = command.output().expect("run the command");
-            let printed =
-                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let output = command.capture();
+            let printed = output.text();
             let reason = case
                 .refusal
                 .map(|reasons| reasons[usize::from(kind != ServerKind::Oxkeeper)]);
@@ -171,8 +171,8 @@ pub(crate) fn kazoo() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let packages = Command::new(cache::python_path()?)
         .args(["-c", "import site; print(site.getsitepackages()[0])"])
-        .output();
-    let packages = String::from_utf8(packages.expect("Python starts").stdout).expect("a path");
+        .capture();
+    let packages = packages.expect_utf8().stdout;
     let packages = format!(
         "{}:{}",
         packages.trim(),

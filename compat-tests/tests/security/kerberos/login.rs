@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use compat_tests::output::Capture as _;
 use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 
@@ -84,9 +85,8 @@ impl SystemProperties {
             .args(args)
             .env("JVMFLAGS", self.to_jvm_args().join(" "))
             .stdin(Stdio::null());
-        let output = command.output().expect("run the command");
-        let printed = [output.stdout, output.stderr].concat();
-        format!("{}{}", String::from_utf8_lossy(&printed), output.status)
+        let output = command.capture();
+        format!("{}{}", output.text(), output.status)
     }
 
     pub(crate) fn run_whoami(&self, server: &Server) -> String {

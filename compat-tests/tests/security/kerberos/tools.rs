@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
-use compat_tests::shells::assert_cli_output_matches_apache;
+use compat_tests::shells::{assert_cli_output_matches_apache, result_lines};
 use compat_tests::suite::SkipReason;
 
 use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc};
@@ -34,11 +34,11 @@ pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
                 &args,
             )?;
             assert_eq!(
-                printed.results.contains(&format!("sasl: {BOB_PRINCIPAL}")),
+                result_lines(&printed).contains(&format!("sasl: {BOB_PRINCIPAL}")),
                 is_known,
                 "{printed:?}"
             );
-            assert_eq!(printed.code, Some(0), "{printed:?}");
+            assert_eq!(printed.code(), Some(0), "{printed:?}");
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use compat_tests::jvm;
+use compat_tests::output::Capture as _;
 use compat_tests::programs::{self, SecureCClient, compile_java};
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, print_line};
@@ -232,11 +233,8 @@ pub(super) fn c_client() -> Result<(), SkipReason> {
         let server = sasl_server_setup(kind, &dir.join("server")).start()?;
         for mechanism in ["PLAIN", "LOGIN", "SCRAM-SHA-1"] {
             let mut command = command(mechanism, &server, &LOGIN_CASES[0], &dir.join(mechanism));
-            let output = command
-                .stdin(Stdio::null())
-                .output()
-                .expect("run the command");
-            let transcript = String::from_utf8_lossy(&output.stdout).into_owned();
+            let output = command.stdin(Stdio::null()).capture();
+            let transcript = output.stdout;
             assert_eq!(
                 transcript.trim(),
                 "start: auth failed",
@@ -247,11 +245,8 @@ pub(super) fn c_client() -> Result<(), SkipReason> {
             ));
         }
         let mut after = command("DIGEST-MD5", &server, &LOGIN_CASES[0], &dir.join("after"));
-        let output = after
-            .stdin(Stdio::null())
-            .output()
-            .expect("run the command");
-        assert!(String::from_utf8_lossy(&output.stdout).contains("start: ok"));
+        let output = after.stdin(Stdio::null()).capture();
+        assert!(output.stdout.contains("start: ok"));
         assert!(
             !server.read_log().contains(BOB_CREDENTIALS.password),
             "{}",
@@ -277,14 +272,13 @@ fn run_on_both_servers(
             let dir = dir.join(format!("client-{index}"));
             let output = build_command(&server, case, &dir)?
                 .stdin(Stdio::null())
-                .output()
-                .expect("run the command");
-            let transcript = String::from_utf8_lossy(&output.stdout).into_owned();
+                .capture();
+            let transcript = output.stdout;
             assert!(
                 output.status.success(),
                 "{} on {kind}:\n{transcript}\n{}\n{}",
                 case.credentials.user,
-                String::from_utf8_lossy(&output.stderr),
+                output.stderr,
                 server.read_log()
             );
             lines.push(transcript);

@@ -1,8 +1,10 @@
 //! Tests that passwords never appear in responses, or in logs at any level.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::output::Capture as _;
+use compat_tests::programs::oxkeeper_command;
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteReader, JuteWriter, op};
 use ox_sasl::{DigestInitiator, SaslService};
@@ -85,18 +87,15 @@ pub(super) fn cve_2026_24308_passwords_are_not_disclosed() -> Result<(), SkipRea
         text.replace("};", ""),
     ] {
         std::fs::write(&file, &corrupted).expect("write the file");
-        let output = Command::new(oxkeeper_binary())
-            .args([
-                "serve",
-                &format!("-Djava.security.auth.login.config={}", file.display()),
-            ])
-            .arg(&config)
-            .stdin(Stdio::null())
-            .output()
-            .expect("run the command");
-        assert_eq!(output.status.code(), Some(1), "{corrupted}");
-        let transcript =
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let output = oxkeeper_command(&[
+            "serve",
+            &format!("-Djava.security.auth.login.config={}", file.display()),
+        ])
+        .arg(&config)
+        .stdin(Stdio::null())
+        .capture();
+        assert_eq!(output.code(), Some(1), "{corrupted}");
+        let transcript = output.text();
         let place = format!("{}:", file.display());
         assert!(transcript.contains(&place), "{corrupted}\n{transcript}");
         reported += &transcript;

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use compat_tests::shells::{CommandOutput, assert_cli_output_matches_apache};
+use compat_tests::output::CommandOutput;
+use compat_tests::shells::{assert_cli_output_matches_apache, result_lines, session_states};
 use compat_tests::suite::{SkipReason, print_line};
 
 use super::{both_implementations, sasl_server_setup, write_jaas_file};
@@ -32,9 +33,11 @@ pub(super) fn shell_matches_zkcli() -> Result<(), SkipReason> {
             assert_cli_output_matches_apache(home.path(), &properties, &args)
         };
         let check = |transcript: CommandOutput, states: &[&str], code: i32, line: &str| {
-            assert_eq!(transcript.states, states, "{transcript:?}");
-            assert_eq!(transcript.code, Some(code), "{transcript:?}");
-            let mut lines = transcript.results.iter().chain([&transcript.err]);
+            assert_eq!(session_states(&transcript), states, "{transcript:?}");
+            assert_eq!(transcript.code(), Some(code), "{transcript:?}");
+            let mut lines = result_lines(&transcript)
+                .into_iter()
+                .chain([transcript.stderr.clone()]);
             assert!(lines.any(|found| found.contains(line)), "{transcript:?}");
         };
         let own = ("zookeeper.sasl.client", "true");

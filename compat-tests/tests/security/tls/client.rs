@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use compat_tests::ensemble::wait_for;
 use compat_tests::jvm;
+use compat_tests::output::Capture as _;
 use compat_tests::pki::{
     self, CertificateAuthority, CertificateStrength, CertificateValidity, StoreFormat,
 };
@@ -52,15 +53,8 @@ pub(crate) fn run_java(
         .args(extra_args)
         .args(class_path.split('\n'))
         .args(["Tls", address]);
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .expect("run the command");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    (
-        output.status.success(),
-        printed + &String::from_utf8_lossy(&output.stderr),
-    )
+    let output = command.stdin(Stdio::null()).capture();
+    (output.status.success(), output.text())
 }
 
 #[track_caller]
@@ -205,14 +199,11 @@ pub(crate) fn kazoo_with_and_without_a_certificate() -> Result<(), SkipReason> {
             if with_certificate {
                 command.arg(&own);
             }
-            let output = command
-                .stdin(Stdio::null())
-                .output()
-                .expect("run the command");
+            let output = command.stdin(Stdio::null()).capture();
             assert!(
                 output.status.success(),
                 "clientAuth={mode}: {}\nserver:\n{}",
-                String::from_utf8_lossy(&output.stderr),
+                output.stderr,
                 secured.server.read_log()
             );
             let with = if with_certificate { "with" } else { "without" };
@@ -321,7 +312,7 @@ fn fetch_server_certificate_subject(
         &["-cert", &own, "-key", &own],
     );
     assert!(has_response(&output), "{output:?}");
-    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = output.stderr;
     // The line has the form `depth=0 CN = Server`.
     let line = printed.lines().find(|line| line.starts_with("depth=0 "));
     line.unwrap_or_default().to_owned()

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::Capture as _;
 use compat_tests::pki::StoreFormat;
 use compat_tests::programs::{self, SecureCClient};
 use compat_tests::server::ServerKind;
@@ -161,11 +162,8 @@ fn wait_for_logged_rejection(tls_server: &TlsServer, log_offset: usize, reasons:
 
 /// Runs a command, and returns whether it succeeded along with its output.
 fn run_and_capture_output(mut command: Command) -> (bool, String) {
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.expect("the program can be run");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    let printed = printed + &String::from_utf8_lossy(&output.stderr);
-    (output.status.success(), printed)
+    let output = command.stdin(Stdio::null()).capture();
+    (output.status.success(), output.text())
 }
 
 pub(crate) fn java_with_credentials_of_all_kinds() -> Result<(), SkipReason> {

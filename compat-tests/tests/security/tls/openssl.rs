@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::suite::SkipReason;
 
 pub(crate) const CA_EXTENSIONS: &str =
@@ -162,8 +163,8 @@ impl TestPki {
     fn run_openssl(&self, args: &str) {
         let mut command = Command::new("openssl");
         command.args(args.split_whitespace()).current_dir(&self.0);
-        let output = command.output().expect("run the command");
-        let errors = String::from_utf8_lossy(&output.stderr);
+        let output = command.capture();
+        let errors = &output.stderr;
         assert!(output.status.success(), "openssl {args}: {errors}");
     }
 }

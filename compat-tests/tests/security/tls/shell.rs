@@ -4,7 +4,7 @@ use std::fs;
 
 use compat_tests::pki::StoreFormat;
 use compat_tests::server::ServerKind;
-use compat_tests::shells::{CommandOutput, assert_cli_output_matches_apache};
+use compat_tests::shells::{assert_cli_output_matches_apache, result_lines};
 use compat_tests::suite::{SkipReason, print_line};
 
 use super::tls_server::{
@@ -52,7 +52,7 @@ pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
                 &secure,
                 authority.config_entries("zookeeper.ssl", "client", form),
             );
-            let CommandOutput { results, .. } = run(&stores, &["whoami"])?;
+            let results = result_lines(&run(&stores, &["whoami"])?);
             let identity = format!("x509: {FORMATTED_SUBJECT}");
             assert!(results.contains(&identity), "{results:?}");
         }
@@ -65,7 +65,7 @@ pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
         fs::write(&file, lines.collect::<String>()).expect("write the file");
         let file = file.display().to_string();
         let printed = run(&[], &["-client-configuration", &file, "ls", "/"])?;
-        assert_eq!(printed.code, Some(0), "{printed:?}");
+        assert_eq!(printed.code(), Some(0), "{printed:?}");
 
         // A client that the server does not trust, and one without TLS, are refused.
         let foreign = untrusted.config_entries("zookeeper.ssl", "client", StoreFormat::Pkcs12);
@@ -74,8 +74,8 @@ pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
             (merge_properties(&secure[1..], stores), ""),
         ] {
             let printed = run(&properties, &["ls", "/"])?;
-            assert_eq!(printed.code, Some(1), "{printed:?}");
-            assert!(printed.err.contains(reason), "{printed:?}");
+            assert_eq!(printed.code(), Some(1), "{printed:?}");
+            assert!(printed.stderr.contains(reason), "{printed:?}");
         }
         print_line(format!("   both shells on {kind}: the same"));
         secured.server.terminate();

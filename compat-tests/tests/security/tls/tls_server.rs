@@ -1,11 +1,12 @@
 //! A server with TLS for clients, and OpenSSL as the simplest client.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 
 use compat_tests::jvm;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::compile_java;
@@ -156,7 +157,11 @@ impl TlsServer {
 }
 
 /// Sends the `srvr` command using `openssl s_client` with the given options.
-pub(crate) fn send_srvr_over_tls(address: &str, trust_store: &Path, options: &[&str]) -> Output {
+pub(crate) fn send_srvr_over_tls(
+    address: &str,
+    trust_store: &Path,
+    options: &[&str],
+) -> CommandOutput {
     let mut child = Command::new("timeout")
         .args([
             "20",
@@ -178,12 +183,10 @@ pub(crate) fn send_srvr_over_tls(address: &str, trust_store: &Path, options: &[&
         &mut child.stdin.take().expect("the stream is piped"),
         b"srvr",
     );
-    child
-        .wait_with_output()
-        .expect("wait for the child process")
+    child.capture()
 }
 
 /// Returns whether the output contains the server's response.
-pub(crate) fn has_response(output: &Output) -> bool {
-    String::from_utf8_lossy(&output.stdout).contains("Mode: ")
+pub(crate) fn has_response(output: &CommandOutput) -> bool {
+    output.stdout.contains("Mode: ")
 }

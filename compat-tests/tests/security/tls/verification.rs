@@ -5,6 +5,7 @@ use std::process::Command;
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
@@ -62,11 +63,10 @@ pub(crate) fn member_with_a_wrong_certificate_verifies_and_warns() -> Result<(),
         let output = command
             .args(args)
             .arg(ensemble.home_dir(1).join("zoo.cfg"))
-            .output();
-        let output = output.expect("the binary exists");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            .capture();
+        let text = output.text();
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        (output.status.code(), text)
+        (output.code(), text)
     };
     for args in [
         &["serve", "--check-config"][..],

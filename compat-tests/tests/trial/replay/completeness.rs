@@ -7,8 +7,9 @@ use std::process::{Command, Stdio};
 use compat_tests::bulk;
 use compat_tests::cache::require_command;
 use compat_tests::ensemble::wait_for;
+use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::ServerKind;
+use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteReader};
@@ -18,7 +19,7 @@ use ox_proto::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::super::{Run, command, oxkeeper_binary, run, setup, temporary_dir};
+use super::super::{command, run, setup, temporary_dir};
 use super::{EPHEMERAL, SEQUENTIAL};
 
 const DAY_MS: i64 = 86_400_000;
@@ -94,7 +95,7 @@ fn edit_file(path: &Path, edit: fn(&mut Vec<u8>)) {
 }
 
 /// Replays into a new server, and returns the result and the number of children of its root.
-fn replay(dir: &Path, source: &str) -> Result<(Run, usize), SkipReason> {
+fn replay(dir: &Path, source: &str) -> Result<(CommandOutput, usize), SkipReason> {
     let home = temporary_dir();
     let scratch = setup(ServerKind::Oxkeeper, home.path()).start()?;
     let address = scratch.address();
@@ -118,12 +119,12 @@ fn logs_with_huge_transactions_are_complete() -> Result<(), SkipReason> {
         owner.call_expecting_success(opcode, &body);
     }
     owner.close();
-    let history = run(dir, "history zoo.cfg / -r").expect(0, &[]);
+    let history = run(dir, "history zoo.cfg / -r").expect_exit(0, &[]);
     assert_eq!(history.matches("deleted on session close").count(), 3000);
     run(dir, &format!("history zoo.cfg {prefix}0000000077"))
-        .expect(0, &["deleted on session close"]);
+        .expect_exit(0, &["deleted on session close"]);
     let (result, children) = replay(dir, "zoo.cfg")?;
-    result.expect(0, &["3000 znodes made persistent", "4 transactions split"]);
+    result.expect_exit(0, &["3000 znodes made persistent", "4 transactions split"]);
     assert_eq!(children, 1);
     Ok(())
 }
@@ -182,8 +183,8 @@ fn logs_with_lost_records_are_incomplete() -> Result<(), SkipReason> {
         let dir = home.path();
         write_two_creates(dir, 1);
         fault(dir);
-        run(dir, "history . / -r").expect(code, &[text]);
-        replay(dir, ".")?.0.expect(code, &[text]);
+        run(dir, "history . / -r").expect_exit(code, &[text]);
+        replay(dir, ".")?.0.expect_exit(code, &[text]);
     }
 
     let home = temporary_dir();
@@ -195,7 +196,7 @@ fn logs_with_lost_records_are_incomplete() -> Result<(), SkipReason> {
         version: 4,
     };
     write_log(dir, EPOCH + 1, 1, 0, vec![Txn::SetData(set)]);
-    run(dir, "history . /a1").expect(3, &["between versions 0 and 4", "previously unknown"]);
+    run(dir, "history . /a1").expect_exit(3, &["between versions 0 and 4", "previously unknown"]);
     Ok(())
 }
 
@@ -225,7 +226,7 @@ fn logs_are_checked_against_sync_markers_and_digests() -> Result<(), SkipReason>
         fs::write(&log, bytes).expect("write the log");
     };
     write(&payloads[..2]);
-    run(dir, "history zoo.cfg /b").expect(3, &["after 0x2 are missing"]);
+    run(dir, "history zoo.cfg /b").expect_exit(3, &["after 0x2 are missing"]);
 
     let mut close = TxnRecord::decode(payloads[3], TxnRecord::MAX_LEN).expect("a valid record");
     close.header.zxid = Zxid(EPOCH + 1);
@@ -233,7 +234,7 @@ fn logs_are_checked_against_sync_markers_and_digests() -> Result<(), SkipReason>
     close.encode(&mut next_epoch);
     for (kept, code, text) in [(3, 0, "2 writes"), (2, 3, "digest mismatch")] {
         write(&[&payloads[..kept], &[&next_epoch[..]]].concat());
-        replay(dir, "zoo.cfg")?.0.expect(code, &[text]);
+        replay(dir, "zoo.cfg")?.0.expect_exit(code, &[text]);
     }
     Ok(())
 }
@@ -254,7 +255,7 @@ fn logs_without_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
         (3, 0, "deleted on session close"),
         (4, 3, "1 older session"),
     ] {
-        run(dir, &format!("restore old --at {zxid:#x} --to at{zxid}")).expect(0, &[]);
+        run(dir, &format!("restore old --at {zxid:#x} --to at{zxid}")).expect_exit(0, &[]);
         write_log(
             &dir.join(format!("at{zxid}/version-2")),
             4,
@@ -268,7 +269,7 @@ fn logs_without_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
             ("/app", 0, "no changes"),
             ("/other -r", 0, "no changes"),
         ] {
-            run(dir, &format!("history at{zxid} {scope}")).expect(code, &[text]);
+            run(dir, &format!("history at{zxid} {scope}")).expect_exit(code, &[text]);
         }
     }
     Ok(())
@@ -290,7 +291,7 @@ fn logs_with_shortened_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
         txns.push(close.clone());
         write_log(&dir.join("old"), 1, 1, 0, txns);
         let zxid = owned + 3;
-        run(dir, &format!("restore old --at {zxid:#x} --to new")).expect(0, &[]);
+        run(dir, &format!("restore old --at {zxid:#x} --to new")).expect_exit(0, &[]);
         write_log(&dir.join("new/version-2"), zxid, 1, 0, vec![close]);
         for (scope, code) in [
             ("/ -r", code),
@@ -298,7 +299,7 @@ fn logs_with_shortened_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
             ("/app/0", 0),
             ("/other -r", 0),
         ] {
-            let text = run(dir, &format!("history new {scope}")).expect(code, &[]);
+            let text = run(dir, &format!("history new {scope}")).expect_exit(code, &[]);
             assert_eq!(text.contains("very large session"), code == 3, "{text}");
         }
     }
@@ -311,7 +312,7 @@ fn logs_that_lack_an_epoch_start_are_not_restored() -> Result<(), SkipReason> {
     let (dir, data) = (home.path(), home.path().join("data"));
     fs::create_dir(&data).expect("create the directory");
     write_two_creates(&data, 1);
-    run(dir, "backup data full.tar").expect(0, &[]);
+    run(dir, "backup data full.tar").expect_exit(0, &[]);
     write_two_creates(&data, EPOCH + 7);
     for (arguments, code) in [
         ("restore data --at 0x100000008 --to new", 1),
@@ -322,9 +323,9 @@ fn logs_that_lack_an_epoch_start_are_not_restored() -> Result<(), SkipReason> {
         ("compare data full.tar", 4),
         ("log dump data", 0),
     ] {
-        run(dir, arguments).expect(code, &["between 0x2 and 0x100000007 are missing"]);
+        run(dir, arguments).expect_exit(code, &["between 0x2 and 0x100000007 are missing"]);
     }
-    run(dir, "restore data --at 0x2 --to new").expect(0, &[]);
+    run(dir, "restore data --at 0x2 --to new").expect_exit(0, &[]);
     Ok(())
 }
 
@@ -346,8 +347,8 @@ fn logs_that_a_snapshot_replaced_need_a_full_backup() -> Result<(), SkipReason> 
                 write_two_creates(data, zxid);
             }
         }
-        run(dir, "backup member full.tar").expect(0, &[]);
-        run(dir, &format!("restore leader --at {state:#x} --to sent")).expect(0, &[]);
+        run(dir, "backup member full.tar").expect_exit(0, &[]);
+        run(dir, &format!("restore leader --at {state:#x} --to sent")).expect_exit(0, &[]);
         let sent = dir.join(format!("sent/version-2/snapshot.{state:x}"));
         fs::rename(sent, member.join(format!("snapshot.{name:x}"))).expect("move the snapshot");
         let has_gap = state > 2;
@@ -356,15 +357,15 @@ fn logs_that_a_snapshot_replaced_need_a_full_backup() -> Result<(), SkipReason> 
                 dir,
                 &format!("backup member {file} --since full.tar --data-log-dir member"),
             )
-            .expect(0, &[]);
+            .expect_exit(0, &[]);
             assert_eq!(text.contains("are missing"), has_gap, "{text}");
-            run(dir, "history member / -r").expect(if has_gap { 3 } else { 0 }, &[]);
+            run(dir, "history member / -r").expect_exit(if has_gap { 3 } else { 0 }, &[]);
         };
         run(dir, "restore member --at 2020-01-01T00:00Z --to new")
-            .expect(i32::from(has_gap), &["0x2"]);
+            .expect_exit(i32::from(has_gap), &["0x2"]);
         write_two_creates(&member, next);
         check("continued.tar");
-        let text = run(dir, "export member /").expect(0, &[]);
+        let text = run(dir, "export member /").expect_exit(0, &[]);
         assert_eq!(text.contains("/b3"), has_gap, "{text}");
         fs::remove_file(member.join(format!("log.{next:x}"))).expect("remove the log");
         check("idle.tar");
@@ -393,9 +394,9 @@ fn count_instructions(logs: i64, arguments: &str) -> Result<u64, SkipReason> {
                 .replace("SCRATCH", &scratch.address().to_string())
                 .split(' '),
         )
-        .output();
+        .capture();
     let last_create = format!("{:#x}", logs * 20 - 1);
-    Run::from(output.expect("run valgrind")).expect(0, &[&last_create]);
+    output.expect_exit(0, &[&last_create]);
     let profile = fs::read_to_string(home.path().join("profile")).expect("read the profile");
     let (_, count) = profile.rsplit_once("summary: ").expect("a summary");
     Ok(count.trim().parse().expect("a number"))
@@ -434,9 +435,9 @@ fn history_names_the_enclosing_deletion() -> Result<(), SkipReason> {
         "removed 4 znodes",
         "--undo 0x7..0xa --session 0x1 --path /app ",
     ];
-    run(dir, "history . /app/a/x").expect(0, &expected);
+    run(dir, "history . /app/a/x").expect_exit(0, &expected);
     write_log(dir, 1, 1, DAY_MS, txns);
-    run(dir, "history . /app/a/x").expect(0, &["of /app/a/x removed 1 znode in"]);
+    run(dir, "history . /app/a/x").expect_exit(0, &["of /app/a/x removed 1 znode in"]);
     Ok(())
 }
 
@@ -464,7 +465,7 @@ fn replay_states_its_duration_and_what_is_left() -> Result<(), SkipReason> {
         "Limited by: ",
         "interrupted; 1 transaction not replayed",
     ];
-    Run::from(child.wait_with_output().expect("wait for the replay")).expect(3, &expected);
+    child.capture().expect_exit(3, &expected);
     Ok(())
 }
 
@@ -473,10 +474,10 @@ fn replay_seeds_data_from_before_the_first_epoch() -> Result<(), SkipReason> {
     let dir = home.path();
     fs::create_dir(dir.join("old")).expect("create the directory");
     write_two_creates(&dir.join("old"), 1);
-    run(dir, "restore old --at 0x2 --to new").expect(0, &[]);
+    run(dir, "restore old --at 0x2 --to new").expect_exit(0, &[]);
     write_two_creates(&dir.join("new/version-2"), EPOCH + 1);
     let (result, children) = replay(dir, "new")?;
-    result.expect(0, &["2 znodes from zxid 0x2"]);
+    result.expect_exit(0, &["2 znodes from zxid 0x2"]);
     assert_eq!(children, 5);
     Ok(())
 }
@@ -494,8 +495,8 @@ fn replay_reports_the_server() -> Result<(), SkipReason> {
         .start()?;
     let address = scratch.address();
     let replay = format!("trial replay . --into {address} --metrics");
-    run(dir, &format!("{replay} {address}")).expect(1, &["cannot read http://"]);
+    run(dir, &format!("{replay} {address}")).expect_exit(1, &["cannot read http://"]);
     let expected = ["-oxkeeper-", "s during the writes", "MiB resident"];
-    run(dir, &format!("{replay} 127.0.0.1:{}", port.number())).expect(0, &expected);
+    run(dir, &format!("{replay} 127.0.0.1:{}", port.number())).expect_exit(0, &expected);
     Ok(())
 }

@@ -48,9 +48,10 @@ pub(super) fn run_uses_the_flags_of_a_canary() -> Result<(), SkipReason> {
     for sid in 1..=3 {
         let dir = ensemble.home_dir(sid);
         write_file(dir.join("java.env"), "SERVER_JVMFLAGS=$(cat flags)\n");
-        run(dir, "trial check zoo.cfg --stand-in").expect(0, &["\nready"]);
+        run(dir, "trial check zoo.cfg --stand-in").expect_exit(0, &["\nready"]);
         let trial = start(dir, "run zoo.cfg", &dir.join("trial.log"));
-        stop(trial, Signal::INT).expect(4, &["accepted the member's settings", "the same data"]);
+        stop(trial, Signal::INT)
+            .expect_exit(4, &["accepted the member's settings", "the same data"]);
     }
 
     // Without a quorum, `srvr` does not show that the ports are the member's own.
@@ -60,12 +61,12 @@ pub(super) fn run_uses_the_flags_of_a_canary() -> Result<(), SkipReason> {
     ensemble.start_with_wrapper(3, &["bash", "-c", LAUNCHERS[2], "bash"])?;
     ensemble.wait_for_log(3, "binding to port");
     let member = ensemble.home_dir(3);
-    run(member, "trial check zoo.cfg").expect(0, &["\nready"]);
+    run(member, "trial check zoo.cfg").expect_exit(0, &["\nready"]);
     write_file(
         member.join("java.env"),
         "JVMFLAGS=-Dzookeeper.authProvider.1=Custom\n",
     );
-    run(member, "trial check zoo.cfg").expect(3, &["cannot load Java plugins"]);
+    run(member, "trial check zoo.cfg").expect_exit(3, &["cannot load Java plugins"]);
 
     // An ACL scheme that the running server lacks too is only a warning.
     let dir = &dir.join("standalone");
@@ -75,10 +76,10 @@ pub(super) fn run_uses_the_flags_of_a_canary() -> Result<(), SkipReason> {
     create_with_acl(&mut Client::connect(server.address()), "/a", "sasl", "ann");
     let config = fs::read_to_string(dir.join("zoo.cfg")).expect("read zoo.cfg");
     write_file(dir.join("copy.cfg"), &config.replace("authProvider", "#"));
-    run(dir, "trial check copy.cfg").expect(3, &["blocker: the ACL scheme sasl"]);
+    run(dir, "trial check copy.cfg").expect_exit(3, &["blocker: the ACL scheme sasl"]);
     drop(server);
     let _server = setup(ServerKind::Oxkeeper, dir).start()?;
-    run(dir, "trial check zoo.cfg").expect(0, &["warning: the ACL scheme sasl"]);
+    run(dir, "trial check zoo.cfg").expect_exit(0, &["warning: the ACL scheme sasl"]);
     Ok(())
 }
 
@@ -87,11 +88,11 @@ pub(super) fn run_is_inconclusive_if_flags_are_unknown() -> Result<(), SkipReaso
     let dir = home.path();
     drop(setup(ServerKind::Oxkeeper, dir).start()?);
     write_file(dir.join("java.env"), "SERVER_JVMFLAGS=$(cat flags)\n");
-    run(dir, "trial check zoo.cfg --stand-in").expect(3, &["blocked: 2 blockers"]);
+    run(dir, "trial check zoo.cfg --stand-in").expect_exit(3, &["blocked: 2 blockers"]);
     let expected = [
         "missing evidence: the settings that the launcher",
         "missing evidence: the flags in ",
     ];
-    run(dir, "trial run zoo.cfg --stand-in").expect(4, &expected);
+    run(dir, "trial run zoo.cfg --stand-in").expect_exit(4, &expected);
     Ok(())
 }

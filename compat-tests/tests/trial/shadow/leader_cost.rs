@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::http;
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
@@ -18,7 +19,7 @@ use compat_tests::test_cases;
 use compat_tests::wire::{Client, op, set_data_body};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::super::{Run, command, run, temporary_dir};
+use super::super::{command, run, temporary_dir};
 use super::mock_leader::{
     DIFF, MockLeader, NEW_LEADER, PING, SNAP, UP_TO_DATE, encode_packet, send_packet,
     send_transaction, start_synchronization,
@@ -82,8 +83,8 @@ fn shadow_frozen_with_quorum_tls_is_dropped() -> Result<(), SkipReason> {
             .find("zk_learners\t1\n")
     });
     paused.wait_for_write(&mut connect());
-    paused.stop().expect(0, &[" 0 mismatched"]);
-    Run::from(backup.wait_with_output().expect("wait for the backup")).expect(0, &[]);
+    paused.stop().expect_exit(0, &[" 0 mismatched"]);
+    backup.capture().expect_exit(0, &[]);
     Ok(())
 }
 
@@ -137,12 +138,12 @@ fn shadow_frozen_as_pid_1_is_killed() -> Result<(), SkipReason> {
         signal(&pids[..1], Signal::CONT);
         shadow
             .wait_for_exit()
-            .expect(137, &["may have been frozen"]);
+            .expect_exit(137, &["may have been frozen"]);
     }
     signal(&healthy_pids[..1], Signal::TERM);
     healthy
         .wait_for_exit()
-        .expect(1, &["stopped before the first synchronization"]);
+        .expect_exit(1, &["stopped before the first synchronization"]);
     Ok(())
 }
 
@@ -225,7 +226,10 @@ fn backup_refuses_a_diff_without_the_epoch_start() -> Result<(), SkipReason> {
             }
             // The backup may have disconnected already.
             let _ = stream.write_all(&[NEW_LEADER, UP_TO_DATE, PING].map(encode_packet).concat());
-            backup.join().expect("run the backup").expect(code, &[text]);
+            backup
+                .join()
+                .expect("run the backup")
+                .expect_exit(code, &[text]);
         });
     }
     Ok(())
@@ -238,13 +242,13 @@ fn run_concurrently(dir: &Path, ensemble: &Ensemble, round: &str) {
     std::thread::scope(|scope| {
         for number in 0..3 {
             let arguments = format!("backup {config} {round}-{number}.tar");
-            scope.spawn(move || run(dir, &arguments).expect(0, &[]));
+            scope.spawn(move || run(dir, &arguments).expect_exit(0, &[]));
         }
     });
     let mut client = Client::connect(ensemble.client_address(1));
     for shadow in shadows {
         shadow.wait_for_write(&mut client);
-        let report = shadow.stop().expect(0, &[]);
+        let report = shadow.stop().expect_exit(0, &[]);
         assert_eq!(report.matches("following server.").count(), 1, "{report}");
     }
 }

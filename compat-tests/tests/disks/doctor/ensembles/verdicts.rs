@@ -4,12 +4,13 @@
 use std::fs;
 
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::output::CommandOutput;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 
-use super::super::{CommandOutput, run_doctor, run_oxkeeper};
+use super::super::{run_doctor, run_oxkeeper};
 use super::ALLOWED_COMMANDS;
 
 const AT_RISK: &str = "QUORUM-1 (warning): quorum at risk";
@@ -52,7 +53,7 @@ fn stop_first_member(ensemble: &mut Ensemble) {
 /// Asserts that a command prints all `texts`, and does not declare an outage.
 #[track_caller]
 fn assert_no_outage(output: &CommandOutput, texts: &[&str]) {
-    let all = format!("{}{}", output.out, output.err);
+    let all = format!("{}{}", output.stdout, output.stderr);
     assert!(
         texts.iter().all(|text| all.contains(text)),
         "{texts:?}\n{all}"
@@ -60,7 +61,7 @@ fn assert_no_outage(output: &CommandOutput, texts: &[&str]) {
     for claim in ["quorum lost", "is unavailable", "no quorum"] {
         assert!(!all.contains(claim), "{all}");
     }
-    assert_eq!(output.code, Some(3), "{all}");
+    assert_eq!(output.code(), Some(3), "{all}");
 }
 
 /// Asserts that the check of a stopped member reports the state of the ensemble only in notes.
@@ -68,11 +69,11 @@ fn assert_no_outage(output: &CommandOutput, texts: &[&str]) {
 fn assert_may_start(config: &str, note: &str) {
     let output = run_doctor(&["check", config]);
     assert!(
-        output.err.contains("note: NET-1") && output.err.contains(note),
+        output.stderr.contains("note: NET-1") && output.stderr.contains(note),
         "{output:?}"
     );
     assert!(
-        matches!(output.code, Some(0 | 4)) && !output.out.contains("QUORUM-1"),
+        matches!(output.code(), Some(0 | 4)) && !output.stdout.contains("QUORUM-1"),
         "{output:?}"
     );
 }
@@ -96,7 +97,7 @@ pub(super) fn fenced_member() -> Result<(), SkipReason> {
         ensemble.set_config_value(1, "4lw.commands.whitelist", whitelist);
         ensemble.start(1)?;
         wait_for("the member to be fenced, and to reach its peers", || {
-            let text = status(&config).out;
+            let text = status(&config).stdout;
             (text.contains("fenced") && text.contains("serving: 2 of 3")).then_some(())
         });
         assert_no_outage(&run_doctor(&["check", &address]), &[AT_RISK, by_address]);
@@ -183,7 +184,7 @@ pub(super) fn silent_majority() -> Result<(), SkipReason> {
     ensemble.kill(3);
     let lost = run_doctor(&["check", &targets[1]]);
     assert!(
-        lost.out.contains("QUORUM-1 (problem): quorum lost"),
+        lost.stdout.contains("QUORUM-1 (problem): quorum lost"),
         "{lost:?}"
     );
     Ok(())
@@ -205,10 +206,10 @@ pub(super) fn removed_member() -> Result<(), SkipReason> {
     let [address, _] = address_and_config(&ensemble, removed);
     let text = "is not in the ensemble's configuration";
     let output = wait_for("the new configuration", || {
-        Some(status(&address)).filter(|output| output.out.contains("serving: 2 of 2"))
+        Some(status(&address)).filter(|output| output.stdout.contains("serving: 2 of 2"))
     });
     assert_no_outage(&output, &[text, &address]);
     let output = run_doctor(&["check", &address]);
-    assert!(output.out.contains(text), "{output:?}");
+    assert!(output.stdout.contains(text), "{output:?}");
     Ok(())
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
-use compat_tests::programs::run_oxkeeper;
+use compat_tests::output::Capture as _;
+use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
 use compat_tests::wire::Client;
 
 use super::scenarios::{EPHEMERAL, Site, delete, read, set};
-use crate::disks::export::expect_exit;
 
 pub(in crate::disks::restore) fn undo_refuses_another_history() -> Result<(), SkipReason> {
     let (site, other) = (Site::start()?, Site::start()?);
@@ -164,14 +164,10 @@ pub(in crate::disks::restore) fn only_a_restore_into_a_server_is_limited_to_half
         let wrapper = cgroup.wrapper();
         let mut command = Command::new(wrapper[0]);
         command.args(&wrapper[1..]).arg(oxkeeper_binary());
-        let output = command
+        command
             .args(line.split(' '))
-            .output()
-            .expect("run the command");
-        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
-        let text = [output.stdout, output.stderr].concat();
-        let text = String::from_utf8_lossy(&text);
-        assert!(text.contains(fragment), "{line}: {text}");
+            .capture()
+            .expect_exit(code, &[fragment]);
     };
     expect(
         &format!("backup {config} {config}.tar"),

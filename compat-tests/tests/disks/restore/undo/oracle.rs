@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::process::Output;
 
+use compat_tests::output::CommandOutput;
 use compat_tests::tree::ZnodeState;
 use ox_check::{NodeKind, Txn, TxnChange};
 use serde_json::Value;
@@ -23,9 +23,9 @@ pub(super) struct Printed {
 }
 
 impl Printed {
-    pub(super) fn parse(output: &Output) -> Self {
+    pub(super) fn parse(output: &CommandOutput) -> Self {
         let mut printed = Self::default();
-        for line in String::from_utf8_lossy(&output.stdout).lines() {
+        for line in output.stdout.lines() {
             let line: Value = serde_json::from_str(line).expect("a JSON line");
             let text = |field: &str| line[field].as_str().map(str::to_owned);
             if let Some(change) = text("change") {
@@ -50,7 +50,7 @@ impl Printed {
                 printed.warned.extend(text("path"));
             }
         }
-        let errors = String::from_utf8_lossy(&output.stderr);
+        let errors = &output.stderr;
         printed.is_interrupted = errors.contains("the undo was interrupted");
         let expected = if printed.is_interrupted {
             1

@@ -1,11 +1,10 @@
 //! Undoes deletions and overwrites with the commands that `history` prints.
 
+use compat_tests::programs::expect_exit;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
 use tempfile::TempDir;
-
-use crate::disks::export::expect_exit;
 
 pub(super) const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;

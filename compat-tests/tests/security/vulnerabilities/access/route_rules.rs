@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
 use compat_tests::cache;
+use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::oxkeeper_binary;
+use compat_tests::programs::oxkeeper_command;
 
 use super::client_credentials::{Caller, SUPERUSER_CALLER, send_and_read_to_end};
 use super::configurations::RunningServer;
@@ -380,10 +380,8 @@ fn discover_routes(server: &RunningServer<'_>) -> BTreeSet<String> {
     }
     let commands = SUPERUSER_CALLER.get(server, admin, "/commands");
     routes.extend(extract_quoted_values(&commands, "href=\""));
-    let help = Command::new(oxkeeper_binary())
-        .args(["cluster", "-h"])
-        .output();
-    let help = String::from_utf8(help.expect("run the command").stdout).expect("valid UTF-8");
+    let help = oxkeeper_command(&["cluster", "-h"]).capture();
+    let help = help.expect_utf8().stdout;
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names = listed.map_while(|line| line.split_whitespace().next());
     routes.extend(names.filter(|name| *name != "help").map(str::to_owned));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use compat_tests::cache::require_command;
 use compat_tests::http::loopback_address;
+use compat_tests::output::Capture as _;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{WAIT_TIMEOUT, connect_from};
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -81,12 +82,11 @@ impl TestCertificates {
                  -addext subjectAltName=IP:127.0.0.1"
             );
         }
-        let output = Command::new("openssl")
+        Command::new("openssl")
             .args(arguments.split(' '))
             .current_dir(&self.directory)
-            .output()
-            .expect("run the command");
-        assert!(output.status.success(), "{output:?}");
+            .capture()
+            .expect_success();
     }
 
     fn concatenate_files<const N: usize>(&self, name: &str, parts: [&str; N]) {

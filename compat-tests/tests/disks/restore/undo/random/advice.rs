@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use compat_tests::programs::run_oxkeeper;
+use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{Server, ServerSetup};
 use compat_tests::txnlog;
 use compat_tests::wire::{
@@ -16,7 +16,6 @@ use rand::{RngExt, SeedableRng};
 
 use super::super::oracle::{Experiment, Printed};
 use super::Writer;
-use crate::disks::export::expect_exit;
 
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
