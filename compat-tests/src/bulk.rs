@@ -1,7 +1,7 @@
 //! A client for tests with thousands of sessions or requests. Sending and receiving are separate
 //! steps, so one thread can keep many clients busy.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr};
 use std::thread;
@@ -239,14 +239,6 @@ pub fn multi(operations: impl IntoIterator<Item = Request>) -> Request {
 /// Returns a closeSession request.
 pub fn close_session() -> Request {
     (op::CLOSE_SESSION, JuteWriter::new())
-}
-
-/// Returns the integer metrics in a response to `mntr`.
-pub fn parse_mntr(text: &str) -> BTreeMap<&str, usize> {
-    let lines = text.lines().filter_map(|line| line.split_once('\t'));
-    lines
-        .filter_map(|(name, value)| Some((name, value.parse().ok()?)))
-        .collect()
 }
 
 /// Raises the limit on open files for this many connections, or skips the test. Servers that start

@@ -3,10 +3,12 @@
 //! It uses std sockets and a separate minimal codec instead of the crates under test, so that a
 //! codec bug cannot cancel out on both sides of a connection.
 
+pub mod admin_server;
 pub mod advice;
 pub mod apache;
 pub mod bulk;
 pub mod cache;
+pub mod cluster_command;
 pub mod comparison;
 pub mod containers;
 pub mod ensemble;
@@ -18,8 +20,10 @@ pub mod history;
 pub mod hosts;
 pub mod http;
 pub mod jvm;
+pub mod kerberos;
 mod keytool;
 pub mod load;
+pub mod mntr;
 pub mod output;
 pub mod pki;
 pub mod programs;
@@ -30,6 +34,7 @@ pub mod shells;
 pub mod state;
 pub mod suite;
 pub mod synchronization;
+pub mod tls;
 pub mod tree;
 pub mod trend;
 pub mod txnlog;

@@ -51,6 +51,14 @@ impl fmt::Display for ServerKind {
     }
 }
 
+/// Skips a test of memory limits if the server under test is Apache ZooKeeper.
+pub fn require_oxkeeper() -> Result<(), SkipReason> {
+    match ServerKind::under_test() {
+        ServerKind::Oxkeeper => Ok(()),
+        _ => Err(SkipReason("a JVM's memory is set by its options".into())),
+    }
+}
+
 /// Returns the binary under test.
 pub fn oxkeeper_binary() -> PathBuf {
     let program = std::env::current_exe().expect("locate the test executable");

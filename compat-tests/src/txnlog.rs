@@ -4,8 +4,9 @@
 //! Source: storage.md 3 and 4.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -85,6 +86,20 @@ fn oldest_snapshot_zxid(dir: &Path) -> i64 {
 pub fn newest_snapshot_zxid(dir: &Path) -> i64 {
     let snapshots = files_by_zxid(dir, "snapshot.");
     snapshots.last().map_or(0, |(zxid, _)| *zxid)
+}
+
+/// Appends the start of a record to the newest log of a killed server.
+pub fn tear_newest_log(dir: &Path) {
+    let (_, log) = files_by_zxid(dir, "log.").pop().expect("a log");
+    let bytes = fs::read(&log).expect("read the file");
+    let end = bytes.iter().rposition(|&byte| byte != 0).expect("a record") + 1;
+    let file = File::options()
+        .write(true)
+        .open(log)
+        .expect("open the file");
+    let partial = b"\0\0\0\0\x01\x02\x03\x04\0\0\0\x40torn";
+    file.write_all_at(partial, end as u64)
+        .expect("write the file");
 }
 
 /// Returns the files whose names start with `prefix`, sorted by name.

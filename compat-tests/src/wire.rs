@@ -167,6 +167,9 @@ pub type AclEntry<'a> = (i32, &'a str, &'a str);
 /// The ACL that grants all permissions to `world:anyone`.
 pub const OPEN_ACL: &[AclEntry<'_>] = &[(31, "world", "anyone")];
 
+/// The digest identity of `ann:secret`.
+pub const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
+
 /// A reader that decodes fields in the Jute wire format. Its methods panic if the input is
 /// truncated.
 #[derive(Clone, Debug)]

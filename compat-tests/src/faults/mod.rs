@@ -5,6 +5,7 @@
 //! after `namespaces::enter` even on SIGKILL. If the machine does not support a fault, the result
 //! is a `SkipReason` with the reason.
 
+pub mod cgroup;
 pub mod disk;
 pub mod mock_cgroup;
 pub mod namespaces;

@@ -13,6 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use compat_tests::cache;
+use compat_tests::cluster_command::wait_for_run;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::load::WriteLoad;
 use compat_tests::output::Capture as _;
@@ -360,7 +361,7 @@ fn unrestored_member_is_fenced() -> Result<(), SkipReason> {
     ensemble.wait_for_log(3, "holds the data of another ensemble");
     assert_eq!(ensemble.query_role(3), None);
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
-    crate::ensembles::console::cluster_commands::wait_for_run(&["events", &config], 0, |run| {
+    wait_for_run(&["events", &config], 0, |run| {
         run.stdout.contains("data is fenced (")
     });
     Ok(())

@@ -15,11 +15,9 @@ use compat_tests::programs::{assert_succeeds, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::txnlog::{files_by_zxid, files_with_prefix};
+use compat_tests::txnlog::{files_by_zxid, files_with_prefix, tear_newest_log};
 use compat_tests::wire::{Client, create_request_body, op};
 use rustix::process::Signal;
-
-use crate::disks::startup::tear_newest_log;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -42,7 +40,10 @@ fn check_command(home: &Path) -> Command {
 /// Asserts the exit code and a part of the output, and returns the output.
 #[track_caller]
 fn assert_verdict(command: &mut Command, code: i32, expected: &str) -> String {
-    command.capture().expect_exit(code, &[expected])
+    let output = command.capture();
+    output.expect_exit(code, &[expected]);
+    // The remedy at the end of stdout must stay last, because tests run it.
+    output.stderr + &output.stdout
 }
 
 fn read_files(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {

@@ -1,8 +1,8 @@
 //! Tests that the server starts where Apache ZooKeeper does: after a start as root, on restrictive
 //! volumes, and after a crash of 3.4. Apache is the control, in the test itself or with `OX_SERVER=apache`.
 
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -13,7 +13,7 @@ use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::txnlog::files_by_zxid;
+use compat_tests::txnlog::tear_newest_log;
 use compat_tests::wire::{Client, create_request_body, op};
 use tempfile::TempDir;
 
@@ -73,20 +73,6 @@ fn add_znode(server: &Server, written: &mut Vec<String>) {
         assert!(client.get(path).is_some(), "{path} is missing");
     }
     client.close();
-}
-
-/// Appends the start of a record to the newest log of a killed server.
-pub(crate) fn tear_newest_log(dir: &Path) {
-    let (_, log) = files_by_zxid(dir, "log.").pop().expect("a log");
-    let bytes = fs::read(&log).expect("read the file");
-    let end = bytes.iter().rposition(|&byte| byte != 0).expect("a record") + 1;
-    let file = File::options()
-        .write(true)
-        .open(log)
-        .expect("open the file");
-    let partial = b"\0\0\0\0\x01\x02\x03\x04\0\0\0\x40torn";
-    file.write_all_at(partial, end as u64)
-        .expect("write the file");
 }
 
 fn standalone_starts_after_root() -> Result<(), SkipReason> {

@@ -1,6 +1,6 @@
 //! Tests the web console: its pages, their behaviour in a browser, and access control.
 
-pub(crate) mod cluster_commands;
+mod cluster_commands;
 mod disclosure;
 
 use std::fs;

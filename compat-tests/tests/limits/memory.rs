@@ -1,12 +1,11 @@
 //! Tests that a server fits in the memory that its tree needs, and follows its cgroup's limit.
 
-pub(crate) mod cgroup;
 mod compaction;
 mod resident;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
-use compat_tests::server::{ServerKind, ServerSetup};
+use compat_tests::server::{ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
@@ -28,13 +27,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
         resident::cgroup_restore_raises_no_alarm,
         resident::cgroup_stalled_learner_raises_no_alarm,
     ]
-}
-
-pub(crate) fn require_oxkeeper() -> Result<(), SkipReason> {
-    match ServerKind::under_test() {
-        ServerKind::Oxkeeper => Ok(()),
-        _ => Err(SkipReason("a JVM's memory is set by its options".into())),
-    }
 }
 
 fn delete_body(path: &str) -> JuteWriter {

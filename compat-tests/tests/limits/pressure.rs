@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::seeded_rng;
+use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
@@ -25,8 +26,6 @@ use compat_tests::wire::{
 };
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::limits::throttles::fetch_metric;
 
 /// The available memory of the server.
 const AVAILABLE_MEMORY_MIB: u64 = 512;

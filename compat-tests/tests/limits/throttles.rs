@@ -8,7 +8,8 @@ mod reload;
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
-use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::mntr::{fetch_metric, parse_mntr_metric};
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
@@ -30,20 +31,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
         reload::invalid_file_changes_nothing,
         reload::sighup_replaces_sasl_passwords,
     ]
-}
-
-fn parse_mntr_metric(mntr: &str, name: &str) -> Option<f64> {
-    let mut lines = mntr.lines().filter_map(|line| line.split_once('\t'));
-    let (_, value) = lines.find(|(key, _)| key.strip_prefix("zk_") == Some(name))?;
-    value.parse().ok()
-}
-
-#[track_caller]
-pub(crate) fn fetch_metric(server: &Server, name: &str) -> f64 {
-    let mntr = server
-        .four_letter_word("mntr")
-        .expect("send the four-letter word");
-    parse_mntr_metric(&mntr, name).unwrap_or_else(|| panic!("no {name}:\n{mntr}"))
 }
 
 fn connect_requests_consume_tokens() -> Result<(), SkipReason> {

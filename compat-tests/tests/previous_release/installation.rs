@@ -7,6 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
+use compat_tests::cluster_command::{connect, plan};
 use compat_tests::ensemble::{ClientPorts, Ensemble, wait_for};
 use compat_tests::output::CommandOutput;
 use compat_tests::programs::assert_succeeds;
@@ -16,7 +17,6 @@ use compat_tests::wire::{Client, op, set_data_body};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::tables::{Row, Situation};
-use crate::ensembles::console::cluster_commands::{connect, plan};
 
 const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
 

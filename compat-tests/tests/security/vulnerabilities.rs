@@ -1,7 +1,7 @@
 //! The access matrix, and the published vulnerabilities of Apache ZooKeeper that need only a
 //! standalone server. The others are in the suites of their features; `docs/SECURITY.md` lists all.
 
-pub(crate) mod access;
+mod access;
 mod advisories;
 
 use std::fs;

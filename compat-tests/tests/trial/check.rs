@@ -10,9 +10,9 @@ use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{ANN_DIGEST, Client, create_request_body, op};
 
-use super::{ANN_DIGEST, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{create_with_acl, run, setup, temporary_dir, write_file};
 
 fn create_ttl_node(client: &mut Client, path: &str) {
     const PERSISTENT_WITH_TTL: i32 = 5;

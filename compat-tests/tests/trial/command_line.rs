@@ -7,9 +7,9 @@ use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::Client;
+use compat_tests::wire::{ANN_DIGEST, Client};
 
-use super::{ANN_DIGEST, command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
 
 pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(), SkipReason> {
     let home = temporary_dir();

@@ -7,11 +7,9 @@ use compat_tests::output::Capture as _;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::Client;
+use compat_tests::wire::{ANN_DIGEST, Client};
 
-use super::{
-    ANN_DIGEST, command_with_mount, create_with_acl, run, setup, temporary_dir, write_file,
-};
+use super::{command_with_mount, create_with_acl, run, setup, temporary_dir, write_file};
 
 pub(super) fn compare_aligns_files_and_reports_missing_data() -> Result<(), SkipReason> {
     let home = temporary_dir();

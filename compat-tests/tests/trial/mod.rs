@@ -85,9 +85,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
     tests
 }
 
-/// The digest identity of `ann:secret`.
-const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
-
 /// Returns an `oxkeeper` command that runs in `dir`. The arguments are separated by spaces.
 fn command(dir: &Path, arguments: &str) -> Command {
     let mut command = Command::new(oxkeeper_binary());

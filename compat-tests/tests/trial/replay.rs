@@ -9,9 +9,9 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, create_request_body, op};
 
-use super::{ANN_DIGEST, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{create_with_acl, run, setup, temporary_dir, write_file};
 
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;

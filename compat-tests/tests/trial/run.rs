@@ -15,12 +15,12 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, op, set_data_body};
 use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{ANN_DIGEST, command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
 
 const SEQUENTIAL: i32 = 2;
 const AUTH_XID: i32 = -4;

@@ -3,6 +3,8 @@
 
 use std::fs;
 
+use compat_tests::kerberos::kdc::{Kdc, SERVICE_PRINCIPAL};
+use compat_tests::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
@@ -11,8 +13,6 @@ use compat_tests::wire::{self, JuteReader, JuteWriter, op};
 use super::faults;
 use super::run::ScenarioRun;
 use super::servers::with_client;
-use crate::security::kerberos::kdc::{Kdc, SERVICE_PRINCIPAL};
-use crate::security::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 
 const NO_AUTH: i32 = -102;
 const ALL_PERMISSIONS: i32 = 31;

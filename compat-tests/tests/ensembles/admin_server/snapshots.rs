@@ -1,64 +1,22 @@
 //! Tests snapshot and restore over HTTP: interoperability with Apache ZooKeeper, rejected requests,
 //! and the state after a restore.
 
-use std::path::Path;
-
+use compat_tests::admin_server::{
+    IP_AUTH_HEADER, admin_server_setup, default_access_setup, download_snapshot,
+    send_restore_request, start_with_admin_server,
+};
 use compat_tests::cache::require_command;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
 
 use super::fields::write_configs;
-use compat_tests::http::{HttpResponse, loopback_address, run_curl};
-
-const IP_AUTH_HEADER: &str = "Authorization: ip";
+use compat_tests::http::{HttpResponse, run_curl};
 
 /// The values of `snapshot.compression.method`.
 const COMPRESSION_METHODS: [&str; 3] = ["", "gz", "snappy"];
-
-/// Returns a setup in which `snapshot` and `restore` follow Apache ZooKeeper's rule.
-pub(crate) fn admin_server_setup(
-    kind: ServerKind,
-    work_dir: &Path,
-    port: &ReservedPort,
-) -> ServerSetup {
-    default_access_setup(kind, work_dir, port)
-        .with_config("admin.snapshot.enabled", "true")
-        .with_config("admin.restore.enabled", "true")
-}
-
-fn default_access_setup(kind: ServerKind, work_dir: &Path, port: &ReservedPort) -> ServerSetup {
-    ServerSetup::new(kind, work_dir)
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
-        .with_config("admin.rateLimiterIntervalInMS", "0")
-}
-
-pub(crate) fn start(setup: &ServerSetup, port: &ReservedPort) -> Result<Server, SkipReason> {
-    let server = setup.start()?;
-    wait_for("the AdminServer", || {
-        std::net::TcpStream::connect(loopback_address(port.number())).ok()
-    });
-    Ok(server)
-}
-
-pub(crate) fn download_snapshot(port: u16, file: &Path) -> HttpResponse {
-    let url = format!("http://127.0.0.1:{port}/commands/snapshot");
-    let file = file.display().to_string();
-    run_curl(&["--header", IP_AUTH_HEADER, "--output", &file, &url])
-        .expect("receive an HTTP response")
-}
-
-pub(crate) fn send_restore_request(port: u16, file: &Path) -> HttpResponse {
-    let url = format!("http://127.0.0.1:{port}/commands/restore");
-    let body = format!("@{}", file.display());
-    let kind = "Content-Type: application/octet-stream";
-    let head = ["--header", IP_AUTH_HEADER, "--header", kind];
-    run_curl(&[&head[..], &["--data-binary", &body, &url]].concat())
-        .expect("receive an HTTP response")
-}
 
 fn header_value<'a>(response: &'a HttpResponse, name: &str) -> &'a str {
     let mut lines = response
@@ -87,7 +45,7 @@ pub(crate) fn snapshots_are_interchangeable_with_apache() -> Result<(), SkipReas
         if !compression.is_empty() {
             source = source.with_config("snapshot.compression.method", compression);
         }
-        let server = start(&source, &port)?;
+        let server = start_with_admin_server(&source, &port)?;
         let mut client = Client::connect(server.address());
         for count in 0..300 {
             client.create(&format!("/n{count}"), &[b'x'; 100], 0);
@@ -111,7 +69,7 @@ pub(crate) fn snapshots_are_interchangeable_with_apache() -> Result<(), SkipReas
 
         let port = ReservedPort::reserve();
         let target = admin_server_setup(to, &home("to"), &port);
-        let server = start(&target, &port)?;
+        let server = start_with_admin_server(&target, &port)?;
         let restored = send_restore_request(port.number(), &file);
         assert_eq!(restored.status, 200, "{name}: {}", restored.body);
         assert!(
@@ -139,7 +97,7 @@ pub(crate) fn snapshot_rejections_match_apache() -> Result<(), SkipReason> {
             let setup = lines
                 .iter()
                 .fold(setup, |setup, (key, value)| setup.with_config(key, value));
-            start(&setup, &port)
+            start_with_admin_server(&setup, &port)
         };
         let url = |rest: &str| format!("http://127.0.0.1:{}/commands/{rest}", port.number());
         let query = |arguments: &[&str]| {
@@ -232,7 +190,7 @@ pub(crate) fn snapshot_and_restore_need_a_superuser_by_default() -> Result<(), S
         if opened != "neither" {
             setup = setup.with_config(&format!("admin.{opened}.enabled"), "true");
         }
-        let server = start(&setup, &port)?;
+        let server = start_with_admin_server(&setup, &port)?;
         let url = |name: &str| format!("http://127.0.0.1:{}/commands/{name}", port.number());
         let request = |command: &str, header: &str| {
             let upload = format!("@{file}");
@@ -273,7 +231,7 @@ pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReas
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let setup = admin_server_setup(ServerKind::Oxkeeper, &home.path().join("server"), &port);
-    let server = start(&setup, &port)?;
+    let server = start_with_admin_server(&setup, &port)?;
     let mut client = Client::connect(server.address());
     client.create("/kept", b"old", 0);
     let file = home.path().join("snapshot");
@@ -322,7 +280,7 @@ pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReas
     let mut client = Client::connect(server.address());
     client.create("/after", b"", 0);
     server.kill();
-    let server = start(&setup, &port)?;
+    let server = start_with_admin_server(&setup, &port)?;
     let mut client = Client::connect(server.address());
     assert_eq!(
         client.get("/kept").expect("the znode exists").0.as_deref(),

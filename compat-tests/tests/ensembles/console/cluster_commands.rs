@@ -2,92 +2,26 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use compat_tests::cluster_command::{
+    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
 use compat_tests::http::{send, send_request};
 use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
-use compat_tests::programs::oxkeeper_command;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, WAIT_TIMEOUT, create_request_body, op};
+use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, WAIT_TIMEOUT, create_request_body, op};
 use serde_json::{Value, json};
 
 const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
-
-/// The digest identity of `ann:secret`.
-pub(crate) const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
-
-/// Keeps a busy test machine from counting as a slow or full disk.
-const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
-    ("fsync.warningthresholdms", "600000"),
-    ("diskAlarmThresholdInMb", "0"),
-];
-
-pub(crate) fn cluster(arguments: &[&str]) -> CommandOutput {
-    oxkeeper_command(&["cluster"]).args(arguments).capture()
-}
-
-/// Repeats a query until it exits with `code` and its output is accepted.
-#[track_caller]
-pub(crate) fn wait_for_run(
-    arguments: &[&str],
-    code: i32,
-    accept: impl Fn(&CommandOutput) -> bool,
-) -> CommandOutput {
-    /// Prints the last result if the wait fails.
-    struct LastRun(Option<CommandOutput>);
-    impl Drop for LastRun {
-        fn drop(&mut self) {
-            if std::thread::panicking() {
-                eprintln!("last result: {:#?}", self.0);
-            }
-        }
-    }
-    let mut last = LastRun(None);
-    wait_for(&format!("cluster {arguments:?}"), || {
-        last.0 = Some(cluster(arguments));
-        last.0
-            .take_if(|run| run.code() == Some(code) && accept(run))
-    })
-}
-
-pub(crate) fn config_path(home: &Path) -> String {
-    home.join("zoo.cfg").display().to_string()
-}
-
-pub(crate) fn connect(address: SocketAddr) -> Client {
-    Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake")
-}
-
-pub(crate) fn authenticate(client: &mut Client, credentials: &str) {
-    let packet = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_expecting_success(op::AUTH, &packet.write_string(credentials));
-}
-
-pub(crate) fn describe_client(client: &mut Client) -> (String, String) {
-    let address = client.connection().stream().local_addr();
-    let address = address.expect("a connected socket").to_string();
-    (format!("{:#x}", client.session), address)
-}
-
-/// Returns the values of one field in a list of objects.
-pub(crate) fn column(list: &Value, field: &str) -> Value {
-    let entries = list.as_array().into_iter().flatten();
-    entries.map(|entry| entry[field].clone()).collect()
-}
-
-pub(crate) fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
-    let plan = EnsembleBuilder::with_voters(kinds).with_config("maxSessionTimeout", "600000");
-    let settings = NO_DISK_PROBLEMS.into_iter();
-    settings.fold(plan, |plan, (key, value)| plan.with_config(key, value))
-}
 
 /// Starts an ensemble in which each member has a console and an audit log.
 pub(super) fn start_ensemble(

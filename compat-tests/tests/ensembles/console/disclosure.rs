@@ -3,17 +3,16 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use compat_tests::cluster_command::{
+    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+};
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{JuteWriter, op};
+use compat_tests::wire::{ANN_DIGEST, JuteWriter, op};
 use serde_json::{Value, json};
 
-use super::cluster_commands::{
-    ANN_DIGEST, authenticate, cluster, column, config_path, connect, describe_client, plan,
-    wait_for_run,
-};
 use super::{AUTHENTICATED_HEADERS, EPHEMERAL_FLAG, HOST_HEADER, get};
 
 const SUPER_DIGEST_KEY: &str = "DigestAuthenticationProvider.superDigest";

@@ -8,6 +8,7 @@ use std::panic::catch_unwind;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use compat_tests::cluster_command::{column, connect};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
@@ -18,7 +19,6 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::lab::{CLIENT_HOST, HOSTS_PER_LAB, Holder, Lab};
-use crate::ensembles::console::cluster_commands::{column, connect};
 
 /// What was staged, and whether only the true cause was named.
 type Verdict = (String, bool);

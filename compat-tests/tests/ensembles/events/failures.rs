@@ -2,18 +2,19 @@
 
 use std::net::SocketAddr;
 
+use compat_tests::cluster_command::{
+    authenticate, cluster, config_path, connect, describe_client, plan,
+};
 use compat_tests::ensemble::wait_for;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, JuteWriter, create_request_body, encode_request, op, set_acl_body, set_data_body,
+    ANN_DIGEST, Client, JuteWriter, create_request_body, encode_request, op, set_acl_body,
+    set_data_body,
 };
 
 use super::requests::{assert_contains, read};
-use crate::ensembles::console::cluster_commands::{
-    ANN_DIGEST, authenticate, cluster, config_path, connect, describe_client, plan,
-};
 
 /// Returns the output for a session, once it contains `text`.
 fn wait_for_text(config: &str, session: i64, text: &str) -> String {

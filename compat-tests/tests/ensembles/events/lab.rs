@@ -4,6 +4,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use compat_tests::cluster_command::{cluster, column, config_path, connect, plan};
 use compat_tests::ensemble::{Ensemble, HostNamespace, ServerId, wait_for};
 use compat_tests::programs::{
     ClientProgram, assert_succeeds, driver_source_path, java_command, kazoo_command,
@@ -13,8 +14,6 @@ use compat_tests::suite::SkipReason;
 use compat_tests::{cache, jvm};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use crate::ensembles::console::cluster_commands::{cluster, column, config_path, connect, plan};
 
 /// The three members, and a host for clients.
 pub(super) const HOSTS_PER_LAB: usize = 4;

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use compat_tests::cluster_command::{cluster, config_path, connect, plan, wait_for_run};
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, ServerId};
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::output::CommandOutput;
@@ -11,9 +12,6 @@ use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{op, set_data_body};
 
 use super::requests::assert_contains;
-use crate::ensembles::console::cluster_commands::{
-    cluster, config_path, connect, plan, wait_for_run,
-};
 
 /// The pace of the writer.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);

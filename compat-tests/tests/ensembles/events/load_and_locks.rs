@@ -2,13 +2,10 @@
 
 use std::thread;
 
+use compat_tests::cluster_command::{cluster, column, config_path, connect, wait_for_run};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use serde_json::{Value, json};
-
-use crate::ensembles::console::cluster_commands::{
-    cluster, column, config_path, connect, wait_for_run,
-};
 
 const EPHEMERAL: i32 = 1;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;

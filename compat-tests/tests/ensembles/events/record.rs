@@ -4,21 +4,20 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
 
+use compat_tests::cluster_command::{
+    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+};
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::output::Capture as _;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup, released_binary};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::{
-    Client, Connection, WAIT_TIMEOUT, connect_request, op, session_password, set_data_body,
+    ANN_DIGEST, Client, Connection, WAIT_TIMEOUT, connect_request, op, session_password,
+    set_data_body,
 };
 use rustix::process::Signal;
 use serde_json::json;
-
-use crate::ensembles::console::cluster_commands::{
-    ANN_DIGEST, authenticate, cluster, column, config_path, connect, describe_client, plan,
-    wait_for_run,
-};
 
 const CHURN_THREADS: usize = 20;
 

@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 
+use compat_tests::cluster_command::{
+    authenticate, cluster, column, config_path, connect, describe_client, plan,
+};
 use compat_tests::ensemble::wait_for;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
@@ -10,10 +13,6 @@ use compat_tests::wire::{
     Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
 };
 use serde_json::{Value, json};
-
-use crate::ensembles::console::cluster_commands::{
-    authenticate, cluster, column, config_path, connect, describe_client, plan,
-};
 
 const EPHEMERAL: i32 = 1;
 

@@ -1,5 +1,8 @@
 //! Tests what the timeline adds to a client's events, and what it folds.
 
+use compat_tests::cluster_command::{
+    cluster, config_path, connect, describe_client, plan, wait_for_run,
+};
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
@@ -8,9 +11,6 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::requests::assert_contains;
-use crate::ensembles::console::cluster_commands::{
-    cluster, config_path, connect, describe_client, plan, wait_for_run,
-};
 
 pub(super) fn repetitions_are_folded_with_their_count() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");

@@ -1,14 +1,11 @@
 //! Tests that trouble stays visible in the timeline after it is over.
 
+use compat_tests::cluster_command::{cluster, config_path, connect, plan, wait_for_run};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{op, set_data_body};
-
-use crate::ensembles::console::cluster_commands::{
-    cluster, config_path, connect, plan, wait_for_run,
-};
 
 pub(super) fn lost_quorum_is_shown_after_all_members_restart() -> Result<(), SkipReason> {
     let mut ensemble = plan(&[ServerKind::Oxkeeper; 3]).start()?;

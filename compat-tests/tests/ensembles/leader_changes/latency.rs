@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::parse_mntr;
 use compat_tests::ensemble::wait_for;
+use compat_tests::mntr::parse_mntr;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{op, set_data_body};
 

@@ -7,8 +7,9 @@ mod probe;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{self, allow_connections, parse_mntr};
+use compat_tests::bulk::{self, allow_connections};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::mntr::parse_mntr;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;

@@ -6,13 +6,11 @@ use compat_tests::bulk::Request;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::slow_sync::SlowSync;
-use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::mntr::fetch_metric;
+use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, Reply};
 use tempfile::TempDir;
-
-use crate::limits::memory::require_oxkeeper;
-use crate::limits::throttles::fetch_metric;
 
 /// A session timeout with which the clients of a test need no pings.
 pub(super) const LONG_SESSION_MS: i32 = 120_000;

@@ -13,6 +13,7 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId}
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::mntr::parse_mntr;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
@@ -230,7 +231,7 @@ pub(super) fn slow_disk_gets_at_most_2_mib_per_sync() -> Result<(), SkipReason> 
     disk.set_duration(Duration::from_millis(300));
     burst.run(&mut clients).expect("write");
     let metrics = server.four_letter_word("mntr").expect("read the metrics");
-    let largest = bulk::parse_mntr(&metrics)["zk_max_sync_processor_batch_size"];
+    let largest = parse_mntr(&metrics)["zk_max_sync_processor_batch_size"];
     assert!(largest <= 2, "{largest} writes shared a sync");
     Ok(())
 }

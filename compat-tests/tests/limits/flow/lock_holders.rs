@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use compat_tests::bulk;
 use compat_tests::programs::kazoo_command;
+use compat_tests::server::require_oxkeeper;
 use compat_tests::suite::SkipReason;
 
 use super::fixture::{MEGABYTE, Standalone};
 use super::pipeline::Pipeline;
-use crate::limits::memory::require_oxkeeper;
 
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(120);
 

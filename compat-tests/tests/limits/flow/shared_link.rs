@@ -6,7 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use compat_tests::bulk::{self, Request};
+use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::router::LinkConditions;
+use compat_tests::mntr::fetch_metric;
 use compat_tests::programs::expect_success;
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, print_line};
@@ -18,8 +20,6 @@ use super::fixture::{
 use super::lab::Lab;
 use super::pipeline::get_data;
 use super::watchers::check_slow_watcher;
-use crate::limits::memory::cgroup::MemoryCgroup;
-use crate::limits::throttles::fetch_metric;
 
 const MEMORY_MIB: u64 = 512;
 const OUTPUT_CEILING_MIB: usize = 128;

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use compat_tests::bulk::{self, Request};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::mock_cgroup::MockCgroup;
+use compat_tests::mntr::fetch_metric;
+use compat_tests::server::require_oxkeeper;
 use compat_tests::suite::{SkipReason, check_latency};
 use compat_tests::wire::{Client, encode_request};
 use rustix::net::sockopt::set_socket_recv_buffer_size;
@@ -16,8 +18,6 @@ use super::fixture::{
     is_oxkeeper, wait_for_empty_accounts,
 };
 use super::pipeline::{Pipeline, get_data, multi_read};
-use crate::limits::memory::require_oxkeeper;
-use crate::limits::throttles::fetch_metric;
 
 const PATH: &str = "/value";
 const SHORT_SESSION_MS: i32 = 4000;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use compat_tests::bulk;
 use compat_tests::ensemble::wait_for;
-use compat_tests::server::{Server, budget_binary};
+use compat_tests::server::{Server, budget_binary, require_oxkeeper};
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::WAIT_TIMEOUT;
 
@@ -17,7 +17,6 @@ use super::fixture::{
     expect_proposals, resume, wait_for_empty_accounts,
 };
 use super::pipeline::Pipeline;
-use crate::limits::memory::require_oxkeeper;
 
 pub(super) fn lagging_watcher_can_delete_its_lock() -> Result<(), SkipReason> {
     let fixture = Standalone::start()?;

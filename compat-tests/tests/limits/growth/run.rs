@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient, PERSISTENT, Request, parse_mntr};
+use compat_tests::bulk::{self, BulkClient, PERSISTENT, Request};
+use compat_tests::mntr::parse_mntr;
 
 use super::callgrind::ProfiledServer;
 

@@ -2,20 +2,20 @@
 
 use std::path::Path;
 
+use compat_tests::admin_server::{
+    admin_server_setup, download_snapshot, send_restore_request, start_with_admin_server,
+};
 use compat_tests::cache::require_command;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::disk::Tmpfs;
+use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, create_request_body, op};
 
-use super::cgroup::MemoryCgroup;
-use super::{EPHEMERAL, ZNODE_DATA, delete_body, require_oxkeeper, send_all};
-use crate::ensembles::admin_server::snapshots::{
-    admin_server_setup, download_snapshot, send_restore_request, start,
-};
-use crate::limits::throttles::fetch_metric;
+use super::{EPHEMERAL, ZNODE_DATA, delete_body, send_all};
 
 const BAD_ARGUMENTS: i32 = -8;
 const ZNODES_PER_MIB: usize = (1 << 20) / ZNODE_DATA.len();
@@ -160,7 +160,7 @@ pub(super) fn cgroup_restore_raises_no_alarm() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (cgroup, port) = (MemoryCgroup::new(512)?, ReservedPort::reserve());
     let setup = admin_server_setup(ServerKind::Oxkeeper, home.path(), &port);
-    let server = start(&cgroup.confine(setup)?, &port)?;
+    let server = start_with_admin_server(&cgroup.confine(setup)?, &port)?;
     grow(&mut Client::connect(server.address()), "data", 150);
     let file = home.path().join("snapshot");
     assert_eq!(download_snapshot(port.number(), &file).status, 200);

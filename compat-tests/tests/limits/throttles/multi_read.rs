@@ -1,10 +1,10 @@
 //! The log messages and the metric for rejected multiReads.
 
+use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 
-use super::fetch_metric;
 use super::overload::BAD_ARGUMENTS;
 
 fn try_read(client: &mut Client, paths: &[&str]) -> i32 {

@@ -1,11 +1,10 @@
 //! The memory limit and the alarms.
 
 use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
-
-use super::fetch_metric;
 
 pub(crate) const BAD_ARGUMENTS: i32 = -8;
 

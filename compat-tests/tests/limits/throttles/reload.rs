@@ -5,13 +5,13 @@ use std::path::Path;
 
 use compat_tests::ensemble::wait_for;
 use compat_tests::http;
+use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::Signal;
 
-use super::fetch_metric;
 use super::overload::{BAD_ARGUMENTS, try_create};
 
 const RELOADED: &str = "SIGHUP: configuration reloaded";

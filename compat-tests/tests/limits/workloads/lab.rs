@@ -20,6 +20,7 @@ use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::SkipReason;
+use compat_tests::tls::TestCertificates;
 use compat_tests::wire::op;
 use rustls::ClientConfig;
 use tempfile::TempDir;
@@ -28,7 +29,6 @@ use super::plan::{Group, Link, Member, Plan};
 use super::requests::Subtree;
 use super::run::{Measures, run};
 use super::transport::Transport;
-use crate::security::vulnerabilities::access::transport::TestCertificates;
 
 /// Each host has its own network namespace, so no other server uses this port.
 const SECURE_PORT: u16 = 2281;

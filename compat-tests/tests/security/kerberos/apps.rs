@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use compat_tests::cache;
 use compat_tests::ensemble::Ensemble;
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, Kdc};
+use compat_tests::kerberos::login::{SystemProperties, keytab_login};
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{ClientProgram, compile_java_sources, driver_source_path};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use rustix::process::Signal;
 
-use super::kdc::{BOB_PRINCIPAL, Kdc};
-use super::login::{SystemProperties, keytab_login};
 use super::quorum::{QUORUM_SASL_KEYS, ensemble_builder_with_host_names, write_configs};
 use super::{assert_contains, implementations_to_test};
 

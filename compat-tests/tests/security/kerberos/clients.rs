@@ -6,6 +6,12 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ensemble::wait_for;
+use compat_tests::kerberos::kdc::{
+    BOB_PRINCIPAL, CAROL_PRINCIPAL, HOME_REALM, Kdc, LENIENT_CLOCK_SKEW, UNKNOWN_REALM,
+};
+use compat_tests::kerberos::login::{
+    self, KRB5_CONF_PROPERTY, SystemProperties, WAIT_TIMEOUT, ticket_cache_login,
+};
 use compat_tests::output::Capture as _;
 use compat_tests::programs::{
     self, SecureCClient, command_with_timeout, compile_java_sources, driver_source_path,
@@ -13,10 +19,6 @@ use compat_tests::programs::{
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
-use super::kdc::{
-    BOB_PRINCIPAL, CAROL_PRINCIPAL, HOME_REALM, Kdc, LENIENT_CLOCK_SKEW, UNKNOWN_REALM,
-};
-use super::login::{self, KRB5_CONF_PROPERTY, SystemProperties, WAIT_TIMEOUT, ticket_cache_login};
 use super::{assert_contains, implementations_to_test};
 
 #[derive(Clone)]

@@ -5,14 +5,16 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
+use compat_tests::kerberos::login::{
+    self, SystemProperties, WAIT_TIMEOUT, keytab_login, ticket_cache_login,
+};
 use compat_tests::programs::{ClientProgram, assert_succeeds, command_with_timeout};
 use compat_tests::server::ServerKind;
 use compat_tests::shells::assert_cli_output_matches_apache;
 use compat_tests::suite::{SkipReason, print_line};
 
-use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
 use super::keys::{EXPECTED_IDENTITY, assert_login_rejected};
-use super::login::{self, SystemProperties, WAIT_TIMEOUT, keytab_login, ticket_cache_login};
 use super::namespace_setup::run_isolated;
 use super::quorum::{
     QUORUM_SASL_KEYS, create_znode_via_member, ensemble_builder_with_host_names, write_configs,

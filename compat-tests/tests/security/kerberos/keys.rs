@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
+use compat_tests::kerberos::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, print_line};
 
-use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc, SERVICE_PRINCIPAL};
-use super::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
 use super::{assert_contains, implementations_to_test};
 
 pub(crate) const EXPECTED_IDENTITY: &str = "sasl: bob@HOME.TEST";

@@ -8,9 +8,7 @@
 mod apps;
 mod clients;
 mod implementations;
-pub(crate) mod kdc;
 mod keys;
-pub(crate) mod login;
 mod name_server;
 mod names;
 mod namespace_setup;

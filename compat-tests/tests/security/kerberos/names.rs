@@ -1,10 +1,10 @@
 //! Tests the mapping from Kerberos principals to ZooKeeper identities.
 
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, CAROL_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
+use compat_tests::kerberos::login::{self, DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
-use super::kdc::{BOB_PRINCIPAL, CAROL_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
-use super::login::{self, DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 use super::{assert_contains, implementations_to_test};
 
 pub(crate) fn principal_mapping_matches_apache() -> Result<(), SkipReason> {

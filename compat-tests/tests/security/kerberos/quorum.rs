@@ -4,14 +4,14 @@ use std::path::Path;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::history::RecordedWorkload;
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
+use compat_tests::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::Client;
 
 use super::assert_contains;
-use super::kdc::{BOB_PRINCIPAL, Kdc, SERVICE_PRINCIPAL};
-use super::login::{DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 
 /// The quorum SASL settings, in the order in which a rolling restart enables them.
 pub(crate) const QUORUM_SASL_KEYS: [&str; 3] = [

@@ -1,12 +1,12 @@
 //! A client whose realm is trusted only through a third one.
 
+use compat_tests::kerberos::kdc::{HOME_REALM, Kdc, TRUSTED_REALM, UNKNOWN_REALM};
+use compat_tests::kerberos::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
 use super::assert_contains;
-use super::kdc::{HOME_REALM, Kdc, TRUSTED_REALM, UNKNOWN_REALM};
 use super::keys::assert_login_rejected;
-use super::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_login};
 
 /// Checks that the server itself validates the transited realms of a Kerberos ticket when the KDC
 /// does not know the trust path.

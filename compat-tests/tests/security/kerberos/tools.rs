@@ -3,15 +3,15 @@
 use std::io::Write;
 use std::net::TcpListener;
 
+use compat_tests::kerberos::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc};
+use compat_tests::kerberos::login::{
+    self, KRB5_CONF_PROPERTY, KRB5_LOGIN_MODULE, SystemProperties, keytab_login, ticket_cache_login,
+};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::shells::{assert_cli_output_matches_apache, result_lines};
 use compat_tests::suite::SkipReason;
 
-use super::kdc::{BOB_PRINCIPAL, HOME_REALM, Kdc};
-use super::login::{
-    self, KRB5_CONF_PROPERTY, KRB5_LOGIN_MODULE, SystemProperties, keytab_login, ticket_cache_login,
-};
 use super::{assert_contains, implementations_to_test};
 
 pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {

@@ -4,12 +4,12 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::Ipv4Addr;
 
 use compat_tests::ports::ReservedPort;
+use compat_tests::tls::{Stream, TransportSecurity};
 use compat_tests::wire::{JuteReader, JuteWriter, connect_request, encode_request, op};
 use ox_sasl::{DigestInitiator, SaslService};
 use ox_secret::Secret;
 
 use super::configurations::RunningServer;
-use super::transport::{Stream, TransportSecurity};
 
 /// The IP address of clients that connect through the proxy. The proxy itself is at 127.0.0.1.
 pub(super) const REMOTE_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);

@@ -8,9 +8,8 @@ use compat_tests::http::loopback_address;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
+use compat_tests::tls::TestCertificates;
 use tempfile::TempDir;
-
-use super::transport::TestCertificates;
 
 const JAAS_CONFIG: &str = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required
     user_bob="bob:secret" user_root="root-secret"; };"#;

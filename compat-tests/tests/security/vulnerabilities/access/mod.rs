@@ -9,19 +9,18 @@ mod client_credentials;
 mod configurations;
 mod route_rules;
 mod secrets;
-pub(crate) mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use compat_tests::cache;
 use compat_tests::suite::{SkipReason, print_line};
+use compat_tests::tls::TestCertificates;
 
 use client_credentials::{ALL_CALLERS, Caller, SUPERUSER_CALLER};
 use configurations::{RunningServer, SECURITY_CONFIGURATIONS};
 use route_rules::{DisclosureRule, EndpointKind, ROUTE_CASES, RouteCase};
 use secrets::{SecretClass, StoredSecrets, TestSecret};
-use transport::TestCertificates;
 
 pub(crate) fn access_matrix_leaks_no_secret() -> Result<(), SkipReason> {
     let certificates = TestCertificates::generate()?;

@@ -6,11 +6,11 @@ use std::io;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use compat_tests::ensemble::wait_for;
+use compat_tests::tls::Stream;
 use compat_tests::wire::{AclEntry, JuteWriter, OPEN_ACL, op, set_acl_body};
 
 use super::client_credentials::{Caller, ClientSession, SUPERUSER_CALLER, assert_no_timeout};
 use super::configurations::RunningServer;
-use super::transport::Stream;
 
 const EPHEMERAL_FLAG: i32 = 1;
 

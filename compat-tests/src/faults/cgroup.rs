@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use compat_tests::server::{ServerSetup, budget_binary};
-use compat_tests::suite::SkipReason;
+use crate::server::{ServerSetup, budget_binary};
+use crate::suite::SkipReason;
 
 /// Moves the shell into the cgroup `$1`, and runs the remaining arguments.
 const ENTER_SCRIPT: &str = r#"echo $$ >"$1/cgroup.procs" && shift && exec "$@""#;
@@ -12,10 +12,10 @@ const ENTER_SCRIPT: &str = r#"echo $$ >"$1/cgroup.procs" && shift && exec "$@""#
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// A child of this process's memory cgroup. It must outlive its servers, and is then removed.
-pub(crate) struct MemoryCgroup(PathBuf);
+pub struct MemoryCgroup(PathBuf);
 
 impl MemoryCgroup {
-    pub(crate) fn new(limit_mib: u64) -> Result<Self, SkipReason> {
+    pub fn new(limit_mib: u64) -> Result<Self, SkipReason> {
         let skip = |why: &str| SkipReason(format!("cannot create a memory cgroup: {why}"));
         let volume = rustix::fs::statfs(std::env::temp_dir());
         if volume.is_ok_and(|volume| volume.f_type == TMPFS_MAGIC) {
@@ -42,14 +42,14 @@ impl MemoryCgroup {
     }
 
     /// Returns a setup that runs the optimized build in this cgroup.
-    pub(crate) fn confine(&self, setup: ServerSetup) -> Result<ServerSetup, SkipReason> {
+    pub fn confine(&self, setup: ServerSetup) -> Result<ServerSetup, SkipReason> {
         let dir = self.0.to_string_lossy();
         let setup = setup.with_outer_wrapper(&["sh", "-c", ENTER_SCRIPT, "sh", &dir]);
         Ok(setup.with_binary(&budget_binary()?))
     }
 
     /// Returns whether the usage, including the page cache, has ever reached the limit.
-    pub(super) fn has_been_full(&self) -> bool {
+    pub fn has_been_full(&self) -> bool {
         let read = |name| fs::read_to_string(self.0.join(name)).unwrap_or_default();
         let events = read("memory.events");
         let count = events.lines().find_map(|line| line.strip_prefix("max "));

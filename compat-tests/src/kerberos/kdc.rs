@@ -8,29 +8,29 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use compat_tests::cache;
-use compat_tests::ensemble::wait_for;
-use compat_tests::ports::ReservedPort;
-use compat_tests::programs::assert_succeeds;
-use compat_tests::suite::SkipReason;
+use crate::cache;
+use crate::ensemble::wait_for;
+use crate::ports::ReservedPort;
+use crate::programs::assert_succeeds;
+use crate::suite::SkipReason;
 use ox_launch::Process;
 use tempfile::TempDir;
 
 /// The Kerberos realm that the servers belong to.
-pub(crate) const HOME_REALM: &str = "HOME.TEST";
-pub(crate) const TRUSTED_REALM: &str = "TRUSTED.TEST";
-pub(crate) const UNKNOWN_REALM: &str = "STRANGE.TEST";
+pub const HOME_REALM: &str = "HOME.TEST";
+pub const TRUSTED_REALM: &str = "TRUSTED.TEST";
+pub const UNKNOWN_REALM: &str = "STRANGE.TEST";
 const ALL_REALMS: [&str; 3] = [HOME_REALM, TRUSTED_REALM, UNKNOWN_REALM];
 
-pub(crate) const SERVICE_PRINCIPAL: &str = "zookeeper/localhost@HOME.TEST";
-pub(crate) const BOB_PRINCIPAL: &str = "bob@HOME.TEST";
-pub(crate) const CAROL_PRINCIPAL: &str = "carol@TRUSTED.TEST";
+pub const SERVICE_PRINCIPAL: &str = "zookeeper/localhost@HOME.TEST";
+pub const BOB_PRINCIPAL: &str = "bob@HOME.TEST";
+pub const CAROL_PRINCIPAL: &str = "carol@TRUSTED.TEST";
 
 /// A `krb5.conf` line that makes the KDC and clients tolerate clock skew and expired tickets, so
 /// that the server has to detect them.
-pub(crate) const LENIENT_CLOCK_SKEW: &str = "clockskew = 86400";
+pub const LENIENT_CLOCK_SKEW: &str = "clockskew = 86400";
 
-pub(crate) struct Kdc {
+pub struct Kdc {
     /// Declared first, so that it is killed before its directory is deleted.
     process: Option<Process>,
     /// The directory into which the Kerberos packages were unpacked.
@@ -40,13 +40,13 @@ pub(crate) struct Kdc {
     files: Cell<usize>,
     /// Whether [`Self::write_krb5_conf`] omits the `kdc` lines, so that the KDC is found through
     /// DNS. Only for tests in their own network namespace.
-    pub(crate) uses_dns: bool,
+    pub uses_dns: bool,
 }
 
 impl Kdc {
     /// Creates the directory for keytabs and configuration files without starting the KDC, for
     /// tests that run a different KDC implementation.
-    pub(crate) fn new_unstarted() -> Result<Self, SkipReason> {
+    pub fn new_unstarted() -> Result<Self, SkipReason> {
         let packages = cache::cache_dir().join("kerberos");
         if !packages.join(".stamp").exists() {
             return Err(SkipReason(
@@ -64,7 +64,7 @@ impl Kdc {
     }
 
     /// Starts the KDC with the principals [`SERVICE_PRINCIPAL`] and [`BOB_PRINCIPAL`].
-    pub(crate) fn start() -> Result<Self, SkipReason> {
+    pub fn start() -> Result<Self, SkipReason> {
         let mut kdc = Self::new_unstarted()?;
         fs::rename(
             kdc.write_krb5_conf(HOME_REALM, LENIENT_CLOCK_SKEW),
@@ -115,11 +115,11 @@ impl Kdc {
         });
     }
 
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         self.process = None;
     }
 
-    pub(crate) fn restart_without_tcp(&mut self) {
+    pub fn restart_without_tcp(&mut self) {
         self.stop();
         self.write_kdc_conf("");
         self.run();
@@ -128,7 +128,7 @@ impl Kdc {
 
     /// Returns the KDC's address. The KDC does not use `127.0.0.1`, because the test harness
     /// reserves its port number by binding a UDP socket on that address.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         format!("127.0.0.88:{}", self.port.number())
     }
 
@@ -137,12 +137,12 @@ impl Kdc {
     }
 
     /// Returns a new, unique path in the KDC's temporary directory.
-    pub(crate) fn unique_path(&self, name: &str) -> String {
+    pub fn unique_path(&self, name: &str) -> String {
         self.files.update(|files| files + 1);
         self.path(&format!("{}-{name}", self.files.get()))
     }
 
-    pub(crate) fn write(&self, name: &str, text: &str) -> String {
+    pub fn write(&self, name: &str, text: &str) -> String {
         let path = self.unique_path(name);
         fs::write(&path, text).expect("write the file");
         path
@@ -150,7 +150,7 @@ impl Kdc {
 
     /// Writes a `krb5.conf` that maps `localhost` to `realm`, and returns its path. The lines in
     /// `extra_settings` are added after the default settings.
-    pub(crate) fn write_krb5_conf(&self, realm: &str, extra_settings: &str) -> String {
+    pub fn write_krb5_conf(&self, realm: &str, extra_settings: &str) -> String {
         let uses_dns = self.uses_dns;
         let realms = ALL_REALMS.map(|realm| {
             if uses_dns {
@@ -169,7 +169,7 @@ impl Kdc {
         self.write("krb5.conf", &text)
     }
 
-    pub(crate) fn library_path(&self, name: &str) -> String {
+    pub fn library_path(&self, name: &str) -> String {
         format!(
             "{}/usr/lib/{}-linux-gnu/{name}",
             self.root.display(),
@@ -178,7 +178,7 @@ impl Kdc {
     }
 
     /// Sets a command's environment so that it uses the MIT Kerberos libraries and this KDC.
-    pub(crate) fn configure_command(&self, command: &mut Command) {
+    pub fn configure_command(&self, command: &mut Command) {
         let basic = format!(
             "{}/lib/{}-linux-gnu",
             self.root.display(),
@@ -196,7 +196,7 @@ impl Kdc {
     }
 
     /// Runs `command` with a fake clock. `clock` is a time specification in libfaketime syntax.
-    pub(crate) fn set_clock(&self, command: &mut Command, clock: &str) {
+    pub fn set_clock(&self, command: &mut Command, clock: &str) {
         command.env(
             "LD_PRELOAD",
             self.library_path("faketime/libfaketimeMT.so.1"),
@@ -214,7 +214,7 @@ impl Kdc {
     }
 
     /// Runs a `kadmin` command in the given realm.
-    pub(crate) fn run_kadmin(&self, realm: &str, args: &[&str]) {
+    pub fn run_kadmin(&self, realm: &str, args: &[&str]) {
         assert_succeeds(
             self.tool_command("sbin/kadmin.local")
                 .args(["-r", realm, "-p", "admin"])
@@ -224,7 +224,7 @@ impl Kdc {
 
     /// Adds a principal and creates its keytab. User principals require preauthentication and
     /// service principals do not, so that both login flows are tested.
-    pub(crate) fn add_principal(&self, principal: &str) {
+    pub fn add_principal(&self, principal: &str) {
         let (_, realm) = principal.split_once('@').expect("a whole name");
         let sign = if principal.contains('/') { '-' } else { '+' };
         self.run_kadmin(
@@ -243,26 +243,26 @@ impl Kdc {
     }
 
     /// Adds the principal [`CAROL_PRINCIPAL`], and a cross-realm trust for its realm.
-    pub(crate) fn add_cross_realm_principal(&self) {
+    pub fn add_cross_realm_principal(&self) {
         self.add_cross_realm_trust(HOME_REALM, TRUSTED_REALM);
         self.add_principal(CAROL_PRINCIPAL);
     }
 
     /// Adds a cross-realm trust, so that `realm` accepts Kerberos tickets from the realm `trusted`.
-    pub(crate) fn add_cross_realm_trust(&self, realm: &str, trusted: &str) {
+    pub fn add_cross_realm_trust(&self, realm: &str, trusted: &str) {
         let principal = format!("krbtgt/{realm}@{trusted}");
         for realm in [realm, trusted] {
             self.run_kadmin(realm, &["addprinc", "-pw", "trust", &principal]);
         }
     }
 
-    pub(crate) fn keytab_path(&self, principal: &str) -> String {
+    pub fn keytab_path(&self, principal: &str) -> String {
         self.path(&format!("{}.keytab", principal.replace('/', "_")))
     }
 
     /// Generates a new key of encryption type `encryption_type` for a principal, and returns the path of a new
     /// keytab that contains it.
-    pub(crate) fn generate_key(&self, principal: &str, encryption_type: &str) -> String {
+    pub fn generate_key(&self, principal: &str, encryption_type: &str) -> String {
         let keytab = self.unique_path("keytab");
         self.run_kadmin(
             HOME_REALM,
@@ -280,7 +280,7 @@ impl Kdc {
 
     /// Generates a new key for a principal like [`Self::generate_key`], but overwrites the existing
     /// keytab instead of creating a new one.
-    pub(crate) fn replace_key(&self, principal: &str, encryption_type: &str) {
+    pub fn replace_key(&self, principal: &str, encryption_type: &str) {
         fs::rename(
             self.generate_key(principal, encryption_type),
             self.keytab_path(principal),
@@ -289,7 +289,7 @@ impl Kdc {
     }
 
     /// Runs `kinit` for `principal`, and returns the path of the new ticket cache.
-    pub(crate) fn create_ticket_cache(&self, principal: &str) -> String {
+    pub fn create_ticket_cache(&self, principal: &str) -> String {
         self.run_kinit(self.tool_command("bin/kinit"), principal)
     }
 
@@ -308,7 +308,7 @@ impl Kdc {
 
     /// Creates a ticket cache whose ticket expired an hour ago. Returns its path and the expiry
     /// time.
-    pub(crate) fn create_expired_cache(&self, principal: &str) -> (String, u32) {
+    pub fn create_expired_cache(&self, principal: &str) -> (String, u32) {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .expect("after 1970");
@@ -325,7 +325,7 @@ impl Kdc {
     /// Creates a Kerberos ticket cache with expired tickets, like [`Self::create_expired_cache`].
     /// The expiry time recorded in the cache is moved forward, so that clients still send the
     /// expired tickets.
-    pub(crate) fn create_expired_cache_with_forged_end_time(&self, principal: &str) -> String {
+    pub fn create_expired_cache_with_forged_end_time(&self, principal: &str) -> String {
         let (cache, end) = self.create_expired_cache(principal);
         let postpone = || {
             let mut bytes = fs::read(&cache).expect("read the file");

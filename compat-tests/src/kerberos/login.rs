@@ -4,41 +4,40 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use compat_tests::output::Capture as _;
-use compat_tests::programs::command_with_timeout;
-use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
+use crate::output::Capture as _;
+use crate::programs::command_with_timeout;
+use crate::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 
 use super::kdc::{HOME_REALM, Kdc, SERVICE_PRINCIPAL};
 
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) const KRB5_LOGIN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
+pub const KRB5_LOGIN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 
-pub(crate) const DIGEST_LOGIN_MODULE: &str =
-    "org.apache.zookeeper.server.auth.DigestLoginModule required";
+pub const DIGEST_LOGIN_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
-pub(crate) const KRB5_CONF_PROPERTY: &str = "java.security.krb5.conf";
+pub const KRB5_CONF_PROPERTY: &str = "java.security.krb5.conf";
 
-pub(crate) fn keytab_login(kdc: &Kdc, principal: &str) -> String {
+pub fn keytab_login(kdc: &Kdc, principal: &str) -> String {
     format!(
         "{KRB5_LOGIN_MODULE} useKeyTab=true keyTab=\"{}\" storeKey=true useTicketCache=false principal=\"{principal}\";",
         kdc.keytab_path(principal)
     )
 }
 
-pub(crate) fn ticket_cache_login(cache: &str) -> String {
+pub fn ticket_cache_login(cache: &str) -> String {
     format!("{KRB5_LOGIN_MODULE} useTicketCache=true doNotPrompt=true ticketCache=\"{cache}\";")
 }
 
 /// A list of Java system properties. If a name appears more than once, the last value takes
 /// precedence.
 #[derive(Clone)]
-pub(crate) struct SystemProperties(pub(crate) Vec<(String, String)>);
+pub struct SystemProperties(pub Vec<(String, String)>);
 
 impl SystemProperties {
     /// Creates system properties that point to a `krb5.conf` and to a JAAS file with the given
     /// sections and login modules.
-    pub(crate) fn new(kdc: &Kdc, sections: &[(&str, &str)]) -> Self {
+    pub fn new(kdc: &Kdc, sections: &[(&str, &str)]) -> Self {
         let sections = sections
             .iter()
             .map(|(name, modules)| format!("{name} {{\n{modules}\n}};\n"));
@@ -48,23 +47,23 @@ impl SystemProperties {
             .with_property(KRB5_CONF_PROPERTY, &kdc.write_krb5_conf(HOME_REALM, ""))
     }
 
-    pub(crate) fn for_client(kdc: &Kdc, modules: &str) -> Self {
+    pub fn for_client(kdc: &Kdc, modules: &str) -> Self {
         Self::new(kdc, &[("Client", modules)])
     }
 
-    pub(crate) fn with_property(mut self, name: &str, value: &str) -> Self {
+    pub fn with_property(mut self, name: &str, value: &str) -> Self {
         self.0.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    pub(crate) fn to_jvm_args(&self) -> Vec<String> {
+    pub fn to_jvm_args(&self) -> Vec<String> {
         self.0
             .iter()
             .map(|(name, value)| format!("-D{name}={value}"))
             .collect()
     }
 
-    pub(crate) fn apply_to(&self, setup: ServerSetup) -> ServerSetup {
+    pub fn apply_to(&self, setup: ServerSetup) -> ServerSetup {
         let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
         let setup = setup.with_config("authProvider.1", provider);
         self.0.iter().fold(setup, |setup, (name, value)| {
@@ -74,11 +73,11 @@ impl SystemProperties {
 
     /// Runs an Oxkeeper command-line tool with these properties. Returns its output followed by its
     /// exit status.
-    pub(crate) fn run(&self, args: &[&str]) -> String {
+    pub fn run(&self, args: &[&str]) -> String {
         self.run_with_env(&[], args)
     }
 
-    pub(crate) fn run_with_env(&self, variables: &[(&str, &str)], args: &[&str]) -> String {
+    pub fn run_with_env(&self, variables: &[(&str, &str)], args: &[&str]) -> String {
         let mut command = command_with_timeout(WAIT_TIMEOUT, oxkeeper_binary());
         command.envs(variables.iter().copied());
         command
@@ -89,17 +88,17 @@ impl SystemProperties {
         format!("{}{}", output.text(), output.status)
     }
 
-    pub(crate) fn run_whoami(&self, server: &Server) -> String {
+    pub fn run_whoami(&self, server: &Server) -> String {
         self.run(&["shell", "-server", &server.connect_string(), "whoami"])
     }
 }
 
 /// Returns the setup for a standalone server that logs in as [`SERVICE_PRINCIPAL`].
-pub(crate) fn server_setup(kdc: &Kdc, kind: ServerKind) -> ServerSetup {
+pub fn server_setup(kdc: &Kdc, kind: ServerKind) -> ServerSetup {
     server_setup_with_modules(kdc, kind, &keytab_login(kdc, SERVICE_PRINCIPAL))
 }
 
-pub(crate) fn server_setup_with_modules(kdc: &Kdc, kind: ServerKind, modules: &str) -> ServerSetup {
+pub fn server_setup_with_modules(kdc: &Kdc, kind: ServerKind, modules: &str) -> ServerSetup {
     let setup = ServerSetup::new(kind, Path::new(&kdc.unique_path("server")));
     SystemProperties::new(kdc, &[("Server", modules)]).apply_to(setup)
 }

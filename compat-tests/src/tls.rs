@@ -6,24 +6,25 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::sync::Arc;
 
-use compat_tests::cache::require_command;
-use compat_tests::http::loopback_address;
-use compat_tests::output::Capture as _;
-use compat_tests::suite::SkipReason;
-use compat_tests::wire::{WAIT_TIMEOUT, connect_from};
+use crate::cache::require_command;
+use crate::http::loopback_address;
+use crate::output::Capture as _;
+use crate::suite::SkipReason;
+use crate::wire::{WAIT_TIMEOUT, connect_from};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
-pub(super) trait Stream: Read + Write {}
+/// A connection with or without TLS.
+pub trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
 /// How a connection is secured.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TransportSecurity {
+pub enum TransportSecurity {
     Plaintext,
     /// TLS without a client certificate.
     Anonymous,
@@ -33,13 +34,14 @@ pub(super) enum TransportSecurity {
     OtherAuthority,
 }
 
-pub(crate) struct TestCertificates {
+/// Two CAs, and the certificates of a server and its clients.
+pub struct TestCertificates {
     directory: TempDir,
     configs: Vec<(TransportSecurity, Arc<ClientConfig>)>,
 }
 
 impl TestCertificates {
-    pub(crate) fn generate() -> Result<Self, SkipReason> {
+    pub fn generate() -> Result<Self, SkipReason> {
         require_command("openssl")?;
         let mut all = Self {
             directory: tempfile::tempdir().expect("create a temporary directory"),
@@ -67,7 +69,7 @@ impl TestCertificates {
         Ok(all)
     }
 
-    pub(crate) fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         self.directory.path().join(name).display().to_string()
     }
 
@@ -94,7 +96,7 @@ impl TestCertificates {
         fs::write(self.path(name), parts.concat()).expect("write the file");
     }
 
-    pub(crate) fn build_client_config(&self, client_cert_name: Option<&str>) -> Arc<ClientConfig> {
+    pub fn build_client_config(&self, client_cert_name: Option<&str>) -> Arc<ClientConfig> {
         let certificate = |name: &str| {
             CertificateDer::from_pem_file(self.path(&format!("{name}.crt"))).expect("valid PEM")
         };
@@ -117,7 +119,7 @@ impl TestCertificates {
         })
     }
 
-    pub(super) fn connect(
+    pub fn connect(
         &self,
         source: Ipv4Addr,
         port: u16,
