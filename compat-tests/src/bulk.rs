@@ -7,21 +7,10 @@ use std::net::{Shutdown, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::suite::SkipReason;
 use crate::wire::{
-    Connection, JuteReader, JuteWriter, ReceiveResult, SET_WATCHES_XID, connect_request,
-    create_request_body, encode_request, op, session_password, set_data_body,
+    Connection, JuteReader, ReceiveResult, Request, SET_WATCHES_XID, connect_request,
+    encode_request, op, session_password,
 };
-
-/// An operation code and the body of its request.
-pub type Request = (i32, JuteWriter);
-
-/// The create flag of a persistent znode.
-pub const PERSISTENT: i32 = 0;
-/// The create flag of an ephemeral znode.
-pub const EPHEMERAL: i32 = 1;
 
 /// The default response timeout, which allows for a server under a profiler on a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -203,53 +192,4 @@ impl BulkClient {
             ReceiveResult::Timeout => Err(io::ErrorKind::TimedOut.into()),
         }
     }
-}
-
-/// Returns a request that creates an empty znode with an open ACL.
-pub fn create(path: &str, flags: i32) -> Request {
-    (op::CREATE, create_request_body(path, b"", flags))
-}
-
-/// Returns a request that sets the data of any version of a znode.
-pub fn set_data(path: &str, data: &[u8]) -> Request {
-    (op::SET_DATA, set_data_body(path, data, -1))
-}
-
-/// Returns a request that deletes any version of a znode.
-pub fn delete(path: &str) -> Request {
-    let body = JuteWriter::new().write_string(path).write_int(-1);
-    (op::DELETE, body)
-}
-
-/// Returns an exists, getData or getChildren request.
-pub fn read(opcode: i32, path: &str, watch: bool) -> Request {
-    let body = JuteWriter::new().write_string(path).write_bool(watch);
-    (opcode, body)
-}
-
-/// Returns a multi of these operations.
-pub fn multi(operations: impl IntoIterator<Item = Request>) -> Request {
-    let mut body = JuteWriter::new();
-    for (opcode, operation) in operations {
-        body = body.write_multi_header(opcode).write_raw(&operation.0);
-    }
-    (op::MULTI, body.write_multi_end())
-}
-
-/// Returns a closeSession request.
-pub fn close_session() -> Request {
-    (op::CLOSE_SESSION, JuteWriter::new())
-}
-
-/// Raises the limit on open files for this many connections, or skips the test. Servers that start
-/// later inherit the limit.
-pub fn allow_connections(count: usize) -> Result<(), SkipReason> {
-    let needed = count as u64 + 500;
-    let limit = getrlimit(Resource::Nofile);
-    if limit.maximum.is_some_and(|maximum| maximum < needed) {
-        return Err(SkipReason(format!("needs `ulimit -n {needed}`")));
-    }
-    let current = limit.current.map(|current| current.max(needed));
-    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).expect("raise the soft limit");
-    Ok(())
 }

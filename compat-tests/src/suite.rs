@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 pub use ox_test::{SkipReason, TestCase, print_line};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::jvm;
 
@@ -63,6 +64,19 @@ pub fn check_latency(what: &str, actual: Duration, budget: Duration) {
         print_line(format!("   {what}: {actual:.1?} of {budget:?}"));
         assert!(actual < budget, "{what} took {actual:?} of {budget:?}");
     }
+}
+
+/// Raises the limit on open files for this many connections, or skips the test. Servers that start
+/// later inherit the limit.
+pub fn allow_connections(count: usize) -> Result<(), SkipReason> {
+    let needed = count as u64 + 500;
+    let limit = getrlimit(Resource::Nofile);
+    if limit.maximum.is_some_and(|maximum| maximum < needed) {
+        return Err(SkipReason(format!("needs `ulimit -n {needed}`")));
+    }
+    let current = limit.current.map(|current| current.max(needed));
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).expect("raise the soft limit");
+    Ok(())
 }
 
 /// Reads an iteration count from the environment variable, or returns `default` if it is unset.

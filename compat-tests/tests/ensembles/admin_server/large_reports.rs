@@ -4,13 +4,13 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient};
+use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::wait_for;
 use compat_tests::http::loopback_address;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::op;
+use compat_tests::wire::{EPHEMERAL, op, request};
 use serde_json::Value;
 
 /// With these, each session's paths exceed the socket buffers.
@@ -30,7 +30,7 @@ pub(super) fn paused_readers_block_nobody_and_get_each_lasting_entry_once() -> R
     }
 
     leaving
-        .call(bulk::close_session())
+        .call(request::close_session())
         .expect("close the session");
     wait_for("the removal of the watches", || {
         let summary = server.four_letter_word("wchs").expect("query the server");
@@ -105,8 +105,8 @@ fn own_and_watch(address: SocketAddr, name: &str) -> BulkClient {
     let requests = (0..PATH_COUNT).flat_map(|n| {
         let path = format!("/{name}-{n:04}{padding}");
         [
-            bulk::create(&path, bulk::EPHEMERAL),
-            bulk::read(op::EXISTS, &path, true),
+            request::create(&path, EPHEMERAL),
+            request::read(op::EXISTS, &path, true),
         ]
     });
     session.pipeline(requests).expect("create the znodes");

@@ -4,8 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use compat_tests::bulk::{self, BulkClient, EPHEMERAL, PERSISTENT};
-use compat_tests::wire::{JuteWriter, op, set_watches_request_body};
+use compat_tests::bulk::BulkClient;
+use compat_tests::wire::{
+    EPHEMERAL, JuteWriter, PERSISTENT, op, request, set_watches_request_body,
+};
 
 use super::SESSION_TIMEOUT;
 
@@ -22,8 +24,10 @@ pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec
     let watched = paths("setting", WATCHES_PER_CLIENT);
     let mut creator = BulkClient::connect(address, SESSION_TIMEOUT)?;
     let znodes = parents.iter().chain(&watched);
-    creator.call(bulk::multi(znodes.map(|it| bulk::create(it, PERSISTENT))))?;
-    creator.call(bulk::close_session())?;
+    creator.call(request::multi(
+        znodes.map(|it| request::create(it, PERSISTENT)),
+    ))?;
+    creator.call(request::close_session())?;
     // No znode has changed since this zxid, so no watch fires.
     let watched = Vec::from_iter(watched.iter().map(String::as_str));
     let set_watches = set_watches_request_body(i64::MAX, &watched);
@@ -39,8 +43,8 @@ pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec
         }
         for (number, client) in (fleet.len()..).zip(&mut wave) {
             client.receive_handshake()?;
-            let create = |parent| bulk::create(&format!("{parent}/{number}"), EPHEMERAL);
-            let creates = bulk::multi(parents.iter().map(create));
+            let create = |parent| request::create(&format!("{parent}/{number}"), EPHEMERAL);
+            let creates = request::multi(parents.iter().map(create));
             client.send(&[(op::SET_WATCHES, set_watches.clone()), creates])?;
         }
         receive_all(&mut wave)?;

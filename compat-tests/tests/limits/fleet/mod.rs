@@ -7,13 +7,12 @@ mod probe;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{self, allow_connections};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::mntr::parse_mntr;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, allow_connections, count_from_env, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::op;
+use compat_tests::wire::{op, request};
 
 use clients::{EPHEMERALS_PER_CLIENT, WATCHES_PER_CLIENT, connect_fleet};
 use probe::{Outcome, Probe};
@@ -68,8 +67,8 @@ fn lose(loss: Loss) -> Result<(), SkipReason> {
     let expected = [EPHEMERALS_PER_CLIENT, WATCHES_PER_CLIENT].map(|each| Some(each * size));
     assert_eq!(held, expected, "the fleet's ephemerals and watches");
     let requests = [
-        bulk::set_data("/", b""),
-        bulk::read(op::GET_DATA, "/", false),
+        request::set_data("/", b""),
+        request::read(op::GET_DATA, "/", false),
     ];
     let probes = requests.map(|request| {
         let start = |&sid| Probe::start(ensemble.client_address(sid), request.clone());

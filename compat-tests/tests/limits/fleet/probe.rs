@@ -6,7 +6,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{BulkClient, Request};
+use compat_tests::bulk::BulkClient;
+use compat_tests::wire::Request;
 
 use super::SESSION_TIMEOUT;
 

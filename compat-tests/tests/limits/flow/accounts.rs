@@ -2,11 +2,10 @@
 
 use std::io::ErrorKind;
 
-use compat_tests::bulk::{self, Request};
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::server::Server;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{Client, JuteWriter, PERSISTENT, Request, op, request, set_data_body};
 
 use super::fixture::{
     LONG_SESSION_MS, Members, Standalone, call, connect, resume, wait_for_empty_accounts,
@@ -19,13 +18,13 @@ const REPETITIONS: usize = 50;
 const BAD_VERSION: i32 = -103;
 
 fn write_and_read() -> [Request; 2] {
-    [bulk::set_data(PATH, &[0; 1000]), get_data(PATH)]
+    [request::set_data(PATH, &[0; 1000]), get_data(PATH)]
 }
 
 /// Holds the syncs, and returns a client whose reads are queued and charged.
 fn queue_reads(server: &Server, sync: &SlowSync, requests: &[Request]) -> (Client, Pipeline) {
     let mut client = connect(server.address(), LONG_SESSION_MS);
-    client.create(PATH, &[0; 1000], bulk::PERSISTENT);
+    client.create(PATH, &[0; 1000], PERSISTENT);
     sync.hold();
     let pipeline = Pipeline::start(&mut client, requests, REPETITIONS);
     wait_for_queued_reads(server);
@@ -63,7 +62,7 @@ pub(super) fn accounts_are_released_after_syncs() -> Result<(), SkipReason> {
 pub(super) fn accounts_are_released_after_close_session() -> Result<(), SkipReason> {
     let Standalone { server, sync, .. } = &Standalone::start()?;
     let (mut client, mut pipeline) = queue_reads(server, sync, &write_and_read());
-    pipeline.send(&mut client, &[bulk::close_session()], 1);
+    pipeline.send(&mut client, &[request::close_session()], 1);
     sync.release();
     pipeline.finish(&mut client);
     let end = client.receive_reply().expect_err("the connection closes");

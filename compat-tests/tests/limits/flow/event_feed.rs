@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
-use compat_tests::bulk::{self, Request};
-use compat_tests::wire::{Client, JuteReader, JuteWriter, ReceiveResult, WAIT_TIMEOUT, op};
+use compat_tests::wire::{
+    Client, JuteReader, JuteWriter, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT, op, request,
+};
 
 use super::fixture::{LONG_SESSION_MS, call, connect};
 
@@ -33,16 +34,14 @@ pub(super) struct Watcher {
 impl EventFeed {
     pub(super) fn create(address: SocketAddr) -> Self {
         let mut writer = connect(address, LONG_SESSION_MS);
-        writer.create(ROOT, b"", bulk::PERSISTENT);
+        writer.create(ROOT, b"", PERSISTENT);
         let paths = Vec::from_iter((0..BATCH_EVENTS).map(|n| format!("{ROOT}/{n:0NAME_BYTES$}")));
-        let creates = paths
-            .iter()
-            .map(|path| bulk::create(path, bulk::PERSISTENT));
-        call(&mut writer, &bulk::multi(creates));
+        let creates = paths.iter().map(|path| request::create(path, PERSISTENT));
+        call(&mut writer, &request::multi(creates));
         Self {
             address,
             writer,
-            batch: bulk::multi(paths.iter().map(|path| bulk::set_data(path, b""))),
+            batch: request::multi(paths.iter().map(|path| request::set_data(path, b""))),
             paths,
             zxids: Vec::new(),
         }

@@ -5,8 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
-use compat_tests::{bulk, test_cases};
+use compat_tests::suite::{SkipReason, TestCase, allow_connections, count_from_env, print_line};
+use compat_tests::test_cases;
 
 use super::driver::{Driver, Workload};
 use super::lab::{Deployment, Lab, Topology};
@@ -110,7 +110,7 @@ impl Rounds {
 
 fn figures() -> Result<(), SkipReason> {
     let round = Duration::from_millis(count_from_env("OX_FIGURE_ROUND_MS", 0) as u64);
-    bulk::allow_connections(MANY_CLIENTS)?;
+    allow_connections(MANY_CLIENTS)?;
     let hosts = 4 * Topology::Ensemble.hosts();
     let mut lab = Lab::create_with_local_clients(hosts, MEMBER_ROUND_TRIP)?;
     let with_backlog = |setup: ServerSetup| setup.with_config("clientPortListenBacklog", "4096");

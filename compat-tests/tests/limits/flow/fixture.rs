@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 
-use compat_tests::bulk::Request;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, Reply};
+use compat_tests::wire::{Client, Reply, Request};
 use tempfile::TempDir;
 
 /// A session timeout with which the clients of a test need no pings.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{self, BulkClient, PERSISTENT};
+use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId};
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
@@ -18,6 +18,7 @@ use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::synchronization::sync_methods_since_startup;
+use compat_tests::wire::{PERSISTENT, request};
 
 use super::figures::JVM_OPTIONS;
 use super::lab::link_with;
@@ -68,7 +69,7 @@ impl Burst {
 
     /// Sends all writes, and returns the time until the last response.
     fn run(self, clients: &mut [BulkClient]) -> io::Result<Duration> {
-        let request = [bulk::set_data(PATH, &vec![b'x'; self.bytes])];
+        let request = [request::set_data(PATH, &vec![b'x'; self.bytes])];
         let started = Instant::now();
         for client in &mut *clients {
             for _ in 0..self.depth {
@@ -120,7 +121,7 @@ fn tuned(setup: ServerSetup) -> ServerSetup {
 
 fn create_znode(address: SocketAddr) {
     let mut client = BulkClient::connect(address, SESSION_TIMEOUT).expect("open a session");
-    let created = client.call(bulk::create(PATH, PERSISTENT));
+    let created = client.call(request::create(PATH, PERSISTENT));
     created.expect("create the znode");
 }
 
@@ -315,7 +316,7 @@ fn small_write_p99(burst: Burst, address: SocketAddr) -> Duration {
         });
         while !is_done.load(Ordering::Relaxed) {
             let started = Instant::now();
-            small.call(bulk::set_data(PATH, b"x")).expect("write");
+            small.call(request::set_data(PATH, b"x")).expect("write");
             times.push(started.elapsed());
         }
     });

@@ -4,10 +4,10 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-use compat_tests::bulk;
 use compat_tests::programs::kazoo_command;
 use compat_tests::server::require_oxkeeper;
 use compat_tests::suite::SkipReason;
+use compat_tests::wire::{PERSISTENT, request};
 
 use super::fixture::{MEGABYTE, Standalone};
 use super::pipeline::Pipeline;
@@ -32,7 +32,7 @@ fn write_behind_a_slow_disk(is_watching: bool) -> Result<(), SkipReason> {
     let mut writers = Vec::new();
     for index in 0..WRITERS {
         let mut writer = fixture.connect();
-        let path = writer.create(&format!("/{index}"), b"", bulk::PERSISTENT);
+        let path = writer.create(&format!("/{index}"), b"", PERSISTENT);
         if is_watching {
             driver.arg(&path);
         }
@@ -46,7 +46,7 @@ fn write_behind_a_slow_disk(is_watching: bool) -> Result<(), SkipReason> {
 
     fixture.sync.set_duration(Duration::from_secs(1));
     for (writer, path) in &mut writers {
-        Pipeline::start(writer, &[bulk::set_data(path, &vec![0; MEGABYTE])], 1);
+        Pipeline::start(writer, &[request::set_data(path, &vec![0; MEGABYTE])], 1);
     }
     drop(holder.stdin.take());
     assert_eq!(lines.next().as_deref(), Some("suspended"));

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 
-use compat_tests::bulk::{self, Request};
-use compat_tests::wire::{Client, JuteReader, Reply, op};
+use compat_tests::wire::{Client, JuteReader, Reply, Request, op, request};
 
 /// The encoded sizes of a stat, and of the header that ends a multiRead response.
 const STAT_BYTES: usize = 68;
@@ -91,11 +90,11 @@ fn returned_version(opcode: i32, reply: &Reply) -> Option<i32> {
 
 /// Returns a getData request without a watch.
 pub(super) fn get_data(path: &str) -> Request {
-    bulk::read(op::GET_DATA, path, false)
+    request::read(op::GET_DATA, path, false)
 }
 
 /// Returns a multiRead that gets the data of each path.
 pub(super) fn multi_read(paths: &[&str]) -> Request {
-    let (_, body) = bulk::multi(paths.iter().map(|path| get_data(path)));
+    let (_, body) = request::multi(paths.iter().map(|path| get_data(path)));
     (op::MULTI_READ, body)
 }

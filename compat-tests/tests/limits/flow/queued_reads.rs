@@ -1,10 +1,9 @@
 //! Reads that wait behind their session's writes hold back no later write, and stay in order.
 
-use compat_tests::bulk::{self, Request};
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::server::Server;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{JuteWriter, op};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, PERSISTENT, Request, op, request};
 
 use super::fixture::{
     LONG_SESSION_MS, MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted,
@@ -17,12 +16,12 @@ const GROWING_PATH: &str = "/growing";
 const PAIRS: usize = 100;
 
 fn write() -> Request {
-    bulk::set_data(PATH, b"x")
+    request::set_data(PATH, b"x")
 }
 
 fn reads_of_every_kind() -> Vec<(&'static str, Vec<Request>)> {
     let path_only = |opcode| (opcode, JuteWriter::new().write_string(PATH));
-    let read = |opcode| bulk::read(opcode, PATH, false);
+    let read = |opcode| request::read(opcode, PATH, false);
     let mut kinds = vec![
         ("getData", vec![read(op::GET_DATA)]),
         ("exists", vec![read(op::EXISTS)]),
@@ -63,8 +62,8 @@ pub(super) fn reads_do_not_hold_back_writes_on_a_follower() -> Result<(), SkipRe
 /// Nothing commits while syncs are held, so every write is proposed behind unanswered reads.
 fn check_reads_of_every_kind(server: &Server, leader: &Server, sync: &SlowSync) {
     let mut client = connect(server.address(), LONG_SESSION_MS);
-    client.create(PATH, b"", bulk::PERSISTENT);
-    client.create(&format!("{PATH}/child"), b"", bulk::EPHEMERAL);
+    client.create(PATH, b"", PERSISTENT);
+    client.create(&format!("{PATH}/child"), b"", EPHEMERAL);
     for (kind, reads) in reads_of_every_kind() {
         print_line(format!("   {kind}"));
         let requests = [vec![write()], reads].concat();
@@ -84,13 +83,13 @@ pub(super) fn large_znode_does_not_hold_back_other_pipelines() -> Result<(), Ski
     const PAIRS_PER_SESSION: usize = 16;
     let fixture = Standalone::start()?;
     let mut clients = Vec::from_iter((0..SESSIONS).map(|_| fixture.connect()));
-    clients[0].create("/large", &vec![0; MEGABYTE], bulk::PERSISTENT);
-    let paths = (0..SESSIONS).map(|n| clients[0].create(&format!("/{n}"), b"", bulk::PERSISTENT));
+    clients[0].create("/large", &vec![0; MEGABYTE], PERSISTENT);
+    let paths = (0..SESSIONS).map(|n| clients[0].create(&format!("/{n}"), b"", PERSISTENT));
     let paths = Vec::from_iter(paths);
     fixture.sync.hold();
     let pipelines = expect_proposals(&fixture.server, SESSIONS * PAIRS_PER_SESSION, || {
         Vec::from_iter(clients.iter_mut().zip(&paths).map(|(client, path)| {
-            let pair = [bulk::set_data(path, b"x"), get_data(path)];
+            let pair = [request::set_data(path, b"x"), get_data(path)];
             Pipeline::start(client, &pair, PAIRS_PER_SESSION)
         }))
     });
@@ -105,8 +104,8 @@ pub(super) fn large_znode_does_not_hold_back_other_pipelines() -> Result<(), Ski
 pub(super) fn watching_read_is_answered_before_the_next_event() -> Result<(), SkipReason> {
     let fixture = Standalone::start()?;
     let mut client = fixture.connect();
-    client.create(PATH, b"", bulk::PERSISTENT);
-    let watch = |opcode| bulk::read(opcode, PATH, true);
+    client.create(PATH, b"", PERSISTENT);
+    let watch = |opcode| request::read(opcode, PATH, true);
     let requests = [write(), watch(op::GET_DATA), write(), watch(op::EXISTS)];
     fixture.sync.hold();
     let mut pipeline = Pipeline::start(&mut client, &requests, PAIRS / 2);
@@ -135,13 +134,13 @@ pub(super) fn pipeline_that_never_drains_commits_a_batch_per_sync() -> Result<()
     let fixture = Standalone::start()?;
     let (server, sync) = (&fixture.server, &fixture.sync);
     let mut client = fixture.connect();
-    client.create(PATH, &[0; 20_000], bulk::PERSISTENT);
-    client.create("/large", &vec![0; MEGABYTE], bulk::PERSISTENT);
-    client.create("/counter", b"", bulk::PERSISTENT);
+    client.create(PATH, &[0; 20_000], PERSISTENT);
+    client.create("/large", &vec![0; MEGABYTE], PERSISTENT);
+    client.create("/counter", b"", PERSISTENT);
     let mut slow_readers = Vec::from_iter((0..8).map(|_| fixture.connect()));
     // A multi leaves the checks of the pipeline to the znode that is read.
     let pair = [
-        bulk::multi([bulk::set_data("/counter", b"")]),
+        request::multi([request::set_data("/counter", b"")]),
         get_data(PATH),
     ];
     sync.hold();
@@ -198,20 +197,20 @@ fn read_growing_znode(fixture: &Standalone, read: Request) -> usize {
     let (server, sync) = (&fixture.server, &fixture.sync);
     let mut reader = fixture.connect();
     let mut grower = fixture.connect();
-    reader.create(PATH, b"", bulk::PERSISTENT);
-    reader.create(GROWING_PATH, b"", bulk::PERSISTENT);
+    reader.create(PATH, b"", PERSISTENT);
+    reader.create(GROWING_PATH, b"", PERSISTENT);
     let peak_before = server.peak_rss_bytes();
 
     sync.hold();
-    let grow = [bulk::set_data(GROWING_PATH, &vec![0; MEGABYTE])];
+    let grow = [request::set_data(GROWING_PATH, &vec![0; MEGABYTE])];
     let growth = expect_proposals(server, 1, || Pipeline::start(&mut grower, &grow, 1));
-    let pair = [bulk::multi([write()]), read];
+    let pair = [request::multi([write()]), read];
     let mut pipeline =
         expect_proposals(server, PAIRS, || Pipeline::start(&mut reader, &pair, PAIRS));
     sync.release();
     growth.finish(&mut grower);
     // This write commits after all of the reader's, whose responses are still unread.
-    let barrier = grower.create("/barrier", b"", bulk::PERSISTENT);
+    let barrier = grower.create("/barrier", b"", PERSISTENT);
     let (_, stat) = grower.get(PATH).expect("the znode exists");
     assert_eq!(usize::try_from(stat.version), Ok(PAIRS));
 

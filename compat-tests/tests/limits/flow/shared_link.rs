@@ -5,14 +5,15 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{self, Request};
 use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::router::LinkConditions;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::programs::expect_success;
 use compat_tests::server::{Server, ServerKind};
-use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, create_request_body, encode_request, op};
+use compat_tests::suite::{SkipReason, allow_connections, print_line};
+use compat_tests::wire::{
+    Client, PERSISTENT, Request, create_request_body, encode_request, op, request,
+};
 
 use super::fixture::{
     LONG_SESSION_MS, MEGABYTE, assert_nobody_was_evicted, call, connect, wait_for_empty_accounts,
@@ -47,7 +48,7 @@ pub(super) fn shared_link_in_512_mib_with_a_full_tree() -> Result<(), SkipReason
 
 /// Runs the loads with a tree that takes at least `tree_share` of its default limit.
 fn run_loads(tree_share: f64) -> Result<(), SkipReason> {
-    bulk::allow_connections(READERS + UPLOADERS)?;
+    allow_connections(READERS + UPLOADERS)?;
     let cgroup = MemoryCgroup::new(MEMORY_MIB)?;
     let mut lab = Lab::create(1, Duration::ZERO)?;
     let deployment = lab.deploy_standalone(ServerKind::Oxkeeper, |setup| cgroup.confine(setup))?;
@@ -60,10 +61,10 @@ fn run_loads(tree_share: f64) -> Result<(), SkipReason> {
 
     let (readers, uploaders) = clients.split_at_mut(READERS);
     run_herd("downloads", server, readers, &downloads);
-    let upload = bulk::set_data(UPLOAD_PATH, &vec![1; UPLOAD_BYTES]);
+    let upload = request::set_data(UPLOAD_PATH, &vec![1; UPLOAD_BYTES]);
     run_herd("uploads", server, uploaders, &[upload]);
     // Only a client that is still connected gets a reply.
-    run_herd("closes", server, &mut clients, &[bulk::close_session()]);
+    run_herd("closes", server, &mut clients, &[request::close_session()]);
     assert_nobody_was_evicted(server);
     check_slow_watcher(server, OUTPUT_CEILING_MIB);
 
@@ -85,20 +86,20 @@ fn fill_tree(server: &Server, share: f64) -> Vec<Request> {
         "the server ignores its cgroup"
     );
     let mut client = connect(server.address(), LONG_SESSION_MS);
-    client.create(ROOT, b"", bulk::PERSISTENT);
-    client.create(UPLOAD_PATH, &vec![0; UPLOAD_BYTES], bulk::PERSISTENT);
+    client.create(ROOT, b"", PERSISTENT);
+    client.create(UPLOAD_PATH, &vec![0; UPLOAD_BYTES], PERSISTENT);
     let value = vec![0; MEGABYTE];
-    let downloads = (0..READERS)
-        .map(|n| get_data(&client.create(&format!("{ROOT}/{n}"), &value, bulk::PERSISTENT)));
+    let downloads =
+        (0..READERS).map(|n| get_data(&client.create(&format!("{ROOT}/{n}"), &value, PERSISTENT)));
     let downloads = Vec::from_iter(downloads);
     let mut numbers = 0..;
     while fetch_metric(server, "ext_tree_memory_bytes") < share * limit {
         let creates = numbers.by_ref().take(200).map(|n: u32| {
             let path = format!("{ROOT}/filler-{n}");
-            let body = create_request_body(&path, &value[..4000], bulk::PERSISTENT);
+            let body = create_request_body(&path, &value[..4000], PERSISTENT);
             (op::CREATE, body)
         });
-        call(&mut client, &bulk::multi(creates));
+        call(&mut client, &request::multi(creates));
     }
     let used = fetch_metric(server, "ext_tree_memory_bytes") / limit;
     print_line(format!("   the tree is at {:.0}%", used * 100.0));

@@ -4,13 +4,12 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::{self, Request};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::require_oxkeeper;
 use compat_tests::suite::{SkipReason, check_latency};
-use compat_tests::wire::{Client, encode_request};
+use compat_tests::wire::{Client, EPHEMERAL, PERSISTENT, Request, encode_request, request};
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 
 use super::fixture::{
@@ -30,8 +29,8 @@ pub(super) fn client_may_send_without_reading() -> Result<(), SkipReason> {
     let fixture = Standalone::start()?;
     let mut client = fixture.connect();
     let value = vec![0; MEGABYTE];
-    client.create(PATH, &value, bulk::PERSISTENT);
-    let requests = [get_data(PATH), bulk::set_data(PATH, &value)];
+    client.create(PATH, &value, PERSISTENT);
+    let requests = [get_data(PATH), request::set_data(PATH, &value)];
     for (opcode, body) in &requests {
         let frame = encode_request(1, *opcode, body);
         for _ in 0..COUNT {
@@ -55,7 +54,7 @@ pub(super) fn unread_multi_reads_do_not_block_another_one() -> Result<(), SkipRe
         (cgroup.confine(setup)).with_property(CLICKHOUSE_EXTENSIONS, "false")
     })?;
     let mut client = fixture.connect();
-    client.create(PATH, &vec![0; MEGABYTE], bulk::PERSISTENT);
+    client.create(PATH, &vec![0; MEGABYTE], PERSISTENT);
     let _readers = [(); 3].map(|()| {
         let mut reader = fixture.connect();
         let (opcode, body) = multi_read(&[PATH; 50]);
@@ -161,18 +160,18 @@ fn write_beside_slow_uploads(
     bytes: usize,
 ) {
     let mut writer = fixture.connect();
-    writer.create(PATH, b"", bulk::PERSISTENT);
+    writer.create(PATH, b"", PERSISTENT);
     let uploaders = Vec::from_iter((0..count).map(|_| fixture.connect()));
-    let upload = bulk::set_data(PATH, &vec![0; MEGABYTE]);
+    let upload = request::set_data(PATH, &vec![0; MEGABYTE]);
     let mut uploads = SlowUploads::start(uploaders, &upload, initial_bytes);
     wait_for("the server to read the uploads", || {
         uploads.advance();
         let used = || fetch_metric(&fixture.server, "ext_client_input_bytes");
         (!is_oxkeeper() || used() >= (count * initial_bytes) as f64).then_some(())
     });
-    writer.create("/other", b"", bulk::PERSISTENT);
+    writer.create("/other", b"", PERSISTENT);
 
-    let (opcode, body) = bulk::set_data("/other", &vec![0; bytes]);
+    let (opcode, body) = request::set_data("/other", &vec![0; bytes]);
     writer.send(opcode, &body);
     let reply = wait_for("the write among the uploads", || {
         uploads.advance();
@@ -190,9 +189,9 @@ pub(super) fn dead_client_expires_while_waiting_for_memory() -> Result<(), SkipR
     let fixture = Standalone::start_with_low_ceilings()?;
     let server = &fixture.server;
     let mut observer = fixture.connect();
-    observer.create(PATH, b"", bulk::PERSISTENT);
+    observer.create(PATH, b"", PERSISTENT);
     let uploaders = Vec::from_iter((0..40).map(|_| fixture.connect()));
-    let upload = bulk::set_data(PATH, &vec![0; MEGABYTE]);
+    let upload = request::set_data(PATH, &vec![0; MEGABYTE]);
     let mut uploads = SlowUploads::start(uploaders, &upload, 700_000);
     wait_for("the uploads to take the input account", || {
         uploads.advance();
@@ -201,7 +200,7 @@ pub(super) fn dead_client_expires_while_waiting_for_memory() -> Result<(), SkipR
     });
 
     let mut dead = connect(server.address(), SHORT_SESSION_MS);
-    let lock = dead.create("/lock", b"", bulk::EPHEMERAL);
+    let lock = dead.create("/lock", b"", EPHEMERAL);
     let _dead = SlowUploads::start(vec![dead], &upload, MEGABYTE);
     let died = Instant::now();
     wait_for("the dead client's session to expire", || {
@@ -225,10 +224,10 @@ pub(super) fn steady_reader_keeps_its_session_and_frozen_one_expires() -> Result
     }
     let fixture = Standalone::start()?;
     let mut observer = fixture.connect();
-    observer.create(PATH, &vec![0; VALUE_BYTES], bulk::PERSISTENT);
-    observer.create("/counter", b"", bulk::PERSISTENT);
+    observer.create(PATH, &vec![0; VALUE_BYTES], PERSISTENT);
+    observer.create("/counter", b"", PERSISTENT);
     let pair = [
-        bulk::multi([bulk::set_data("/counter", b"")]),
+        request::multi([request::set_data("/counter", b"")]),
         get_data(PATH),
     ];
     let start_download = |lock| {
@@ -236,7 +235,7 @@ pub(super) fn steady_reader_keeps_its_session_and_frozen_one_expires() -> Result
         // A larger buffer would hide the reads from the server for longer.
         set_socket_recv_buffer_size(client.connection().stream(), 64 << 10)
             .expect("configure the socket");
-        client.create(lock, b"", bulk::EPHEMERAL);
+        client.create(lock, b"", EPHEMERAL);
         let pipeline = Pipeline::start(&mut client, &pair, 300);
         (client, pipeline)
     };

@@ -5,11 +5,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk;
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::{Server, budget_binary, require_oxkeeper};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::WAIT_TIMEOUT;
+use compat_tests::wire::{EPHEMERAL, PERSISTENT, WAIT_TIMEOUT, request};
 
 use super::event_feed::{EventFeed, WatchMode, add_watch};
 use super::fixture::{
@@ -23,10 +22,10 @@ pub(super) fn lagging_watcher_can_delete_its_lock() -> Result<(), SkipReason> {
     let mut observer = fixture.connect();
     let mut feed = EventFeed::create(fixture.server.address());
     let mut watcher = feed.watch();
-    let lock = watcher.client.create("/lock", b"", bulk::EPHEMERAL);
+    let lock = watcher.client.create("/lock", b"", EPHEMERAL);
     // This is twice what the socket buffers can hold.
     feed.publish(20);
-    let unlock = Pipeline::start(&mut watcher.client, &[bulk::delete(&lock)], 1);
+    let unlock = Pipeline::start(&mut watcher.client, &[request::delete(&lock)], 1);
     wait_for("the lagging watcher's delete", || {
         observer.get(&lock).is_none().then_some(())
     });
@@ -42,14 +41,14 @@ pub(super) fn waiting_writer_receives_events() -> Result<(), SkipReason> {
     let mut watcher = fixture.connect();
     let mut trigger = fixture.connect();
     let mut writers = Vec::from_iter((0..10).map(|_| fixture.connect()));
-    watcher.create("/watched", b"", bulk::PERSISTENT);
-    watcher.create("/large", b"", bulk::PERSISTENT);
+    watcher.create("/watched", b"", PERSISTENT);
+    watcher.create("/large", b"", PERSISTENT);
     call(&mut watcher, &add_watch("/watched", WatchMode::Persistent));
 
     sync.hold();
-    let change = Pipeline::start(&mut trigger, &[bulk::set_data("/watched", b"")], 1);
+    let change = Pipeline::start(&mut trigger, &[request::set_data("/watched", b"")], 1);
     sync.wait_for_sync();
-    let large = [bulk::set_data("/large", &vec![0; MEGABYTE])];
+    let large = [request::set_data("/large", &vec![0; MEGABYTE])];
     let writes = expect_proposals(server, 2, || {
         let start = |writer| Pipeline::start(writer, &large, 1);
         Vec::from_iter(writers.iter_mut().map(start))
@@ -96,10 +95,10 @@ pub(super) fn check_slow_watcher(server: &Server, ceiling_mib: usize) {
     let mut feed = EventFeed::create(server.address());
     let mut healthy = feed.watch();
     let mut slow = feed.watch();
-    let lock = slow.client.create("/slow-watcher", b"", bulk::EPHEMERAL);
+    let lock = slow.client.create("/slow-watcher", b"", EPHEMERAL);
     let mut bystander = connect(server.address(), LONG_SESSION_MS);
     let value = vec![0; 200_000];
-    let path = bystander.create("/bystander", &value, bulk::PERSISTENT);
+    let path = bystander.create("/bystander", &value, PERSISTENT);
 
     let (pacing, paced) = mpsc::channel::<()>();
     let slow_reader = thread::spawn(move || {
@@ -119,7 +118,7 @@ pub(super) fn check_slow_watcher(server: &Server, ceiling_mib: usize) {
         batches += 1;
         feed.publish(1);
         feed.catch_up(&mut healthy);
-        call(&mut bystander, &bulk::set_data(&path, &value));
+        call(&mut bystander, &request::set_data(&path, &value));
     }
     print_line(format!(
         "   the slow watcher was disconnected after {batches} MB of events"
@@ -149,11 +148,11 @@ pub(super) fn event_burst_returns_its_memory() -> Result<(), SkipReason> {
     let fixture =
         Standalone::start_with(|setup| setup.with_binary(&binary).with_config("forceSync", "no"))?;
     let mut owner = fixture.connect();
-    let parent = owner.create("/members", b"", bulk::PERSISTENT);
+    let parent = owner.create("/members", b"", PERSISTENT);
     let paths = Vec::from_iter((0..EPHEMERALS).map(|n| format!("{parent}/{n:070}")));
     for chunk in paths.chunks(EPHEMERALS_PER_MULTI) {
-        let creates = chunk.iter().map(|path| bulk::create(path, bulk::EPHEMERAL));
-        call(&mut owner, &bulk::multi(creates));
+        let creates = chunk.iter().map(|path| request::create(path, EPHEMERAL));
+        call(&mut owner, &request::multi(creates));
     }
     let mut watches = vec![(WatchMode::Recursive, &paths[0]); 100];
     watches.push((WatchMode::Persistent, &parent));

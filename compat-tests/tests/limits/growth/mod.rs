@@ -13,9 +13,8 @@ mod znodes;
 use std::io;
 use std::time::Duration;
 
-use compat_tests::bulk::allow_connections;
 use compat_tests::server::{ServerKind, ServerSetup, budget_binary};
-use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, allow_connections, print_line};
 
 use callgrind::ProfiledServer;
 use run::{LONG_TIMEOUT, Run, TICK};

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient, PERSISTENT, Request};
+use compat_tests::bulk::BulkClient;
 use compat_tests::mntr::parse_mntr;
+use compat_tests::wire::{PERSISTENT, Request, request};
 
 use super::callgrind::ProfiledServer;
 
@@ -51,7 +52,7 @@ impl<'a> Run<'a> {
             client: BulkClient::connect(server.server.address(), LONG_TIMEOUT)?,
             costs: Vec::new(),
         };
-        run.client.call(bulk::create(&run.root(), PERSISTENT))?;
+        run.client.call(request::create(&run.root(), PERSISTENT))?;
         Ok(run)
     }
 
@@ -68,8 +69,8 @@ impl<'a> Run<'a> {
 
     /// Creates persistent znodes.
     pub(super) fn create_all(&mut self, paths: &[String]) -> io::Result<()> {
-        let create = |path: &String| bulk::create(path, PERSISTENT);
-        let multi = |paths: &[String]| bulk::multi(paths.iter().map(create));
+        let create = |path: &String| request::create(path, PERSISTENT);
+        let multi = |paths: &[String]| request::multi(paths.iter().map(create));
         self.client.pipeline(paths.chunks(500).map(multi))
     }
 
@@ -155,7 +156,7 @@ impl<'a> Run<'a> {
     pub(super) fn measure_close(&mut self, mut clients: Vec<BulkClient>) -> io::Result<()> {
         let sessions = self.metric("zk_global_sessions")?;
         self.measure("closing", |run| {
-            run.call_all(&mut clients, |_| vec![bulk::close_session()])
+            run.call_all(&mut clients, |_| vec![request::close_session()])
         })?;
         self.assert_metric("zk_global_sessions", sessions - clients.len())
     }
@@ -172,7 +173,7 @@ impl<'a> Run<'a> {
             // All deadlines pass during the pause, so the sessions expire in the same tick.
             (run.server).while_paused(|| thread::sleep(timeout + TICK));
             (clients.iter_mut()).try_for_each(BulkClient::wait_for_close)?;
-            run.client.call(bulk::set_data(&run.root(), b""))
+            run.client.call(request::set_data(&run.root(), b""))
         })?;
         self.assert_metric("zk_global_sessions", sessions - clients.len())
     }

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use compat_tests::bulk::{self, BulkClient, EPHEMERAL, Request};
+use compat_tests::bulk::BulkClient;
+use compat_tests::wire::{EPHEMERAL, Request, request};
 
 use super::run::Run;
 use super::znodes::{QUOTA_ROOT, define_quota};
@@ -53,7 +54,7 @@ pub(super) fn sessions_under_quotas(run: &mut Run<'_>) -> io::Result<()> {
     let by_session = Vec::from_iter(parents.chunks(QUOTAS_PER_SESSION));
     for parents in &by_session {
         let quotas = parents.iter().flat_map(|parent| define_quota(parent));
-        run.client.call(bulk::multi(quotas))?;
+        run.client.call(request::multi(quotas))?;
     }
     let clients = connect_with_ephemerals(run, |index| by_session[index])?;
     run.measure_expiry(clients)?;
@@ -67,12 +68,12 @@ fn connect_with_ephemerals<'a>(
 ) -> io::Result<Vec<BulkClient>> {
     let mut clients = run.connect(run.size)?;
     for (index, client) in clients.iter_mut().enumerate() {
-        client.call(bulk::multi(ephemerals(parents(index), index)))?;
+        client.call(request::multi(ephemerals(parents(index), index)))?;
     }
     Ok(clients)
 }
 
 fn ephemerals(parents: &[String], session: usize) -> impl Iterator<Item = Request> {
-    let create = move |parent| bulk::create(&format!("{parent}/{session:06}"), EPHEMERAL);
+    let create = move |parent| request::create(&format!("{parent}/{session:06}"), EPHEMERAL);
     parents.iter().map(create)
 }

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use compat_tests::bulk::{self, BulkClient, PERSISTENT, Request};
-use compat_tests::wire::{JuteWriter, op};
+use compat_tests::bulk::BulkClient;
+use compat_tests::wire::{JuteWriter, PERSISTENT, Request, op, request};
 
 use super::run::{READS_IN_FLIGHT, Run};
 
@@ -39,9 +39,9 @@ impl Kind {
     fn add(self, path: &str) -> Request {
         let add_watch = |mode| JuteWriter::new().write_string(path).write_int(mode);
         match self {
-            Self::Data => bulk::read(op::GET_DATA, path, true),
-            Self::Exists => bulk::read(op::EXISTS, path, true),
-            Self::Child => bulk::read(op::GET_CHILDREN, path, true),
+            Self::Data => request::read(op::GET_DATA, path, true),
+            Self::Exists => request::read(op::EXISTS, path, true),
+            Self::Child => request::read(op::GET_CHILDREN, path, true),
             Self::Persistent => (op::ADD_WATCH, add_watch(0)),
             Self::Recursive => (op::ADD_WATCH, add_watch(1)),
         }
@@ -60,9 +60,9 @@ impl Kind {
 
     fn fire(self, path: &str) -> Request {
         match self {
-            Self::Data | Self::Persistent => bulk::set_data(path, b"changed"),
-            Self::Exists => bulk::create(path, PERSISTENT),
-            Self::Child | Self::Recursive => bulk::create(&format!("{path}/child"), PERSISTENT),
+            Self::Data | Self::Persistent => request::set_data(path, b"changed"),
+            Self::Exists => request::create(path, PERSISTENT),
+            Self::Child | Self::Recursive => request::create(&format!("{path}/child"), PERSISTENT),
         }
     }
 }

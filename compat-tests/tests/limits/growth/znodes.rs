@@ -2,8 +2,10 @@
 
 use std::io;
 
-use compat_tests::bulk::{self, EPHEMERAL, PERSISTENT, Request};
-use compat_tests::wire::{AclEntry, JuteReader, JuteWriter, create_request_body, op, set_acl_body};
+use compat_tests::wire::{
+    AclEntry, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, create_request_body, op,
+    request, set_acl_body,
+};
 
 use super::run::{READS_IN_FLIGHT, Run};
 
@@ -14,9 +16,9 @@ const REPEATS: usize = 5;
 
 pub(super) fn ephemerals(run: &mut Run<'_>) -> io::Result<()> {
     let paths = run.paths("e", run.size);
-    let creates = paths.iter().map(|path| bulk::create(path, EPHEMERAL));
+    let creates = paths.iter().map(|path| request::create(path, EPHEMERAL));
     run.measure_requests("creating", creates)?;
-    run.measure_requests("deleting", paths.iter().map(|path| bulk::delete(path)))
+    run.measure_requests("deleting", paths.iter().map(|path| request::delete(path)))
 }
 
 /// Lists and closes a session. Above 4,096 ephemerals, the server lists them in steps at a higher
@@ -25,8 +27,8 @@ pub(super) fn one_large_session(run: &mut Run<'_>) -> io::Result<()> {
     run.suspend_profiling();
     let mut owners = run.connect(1)?;
     for paths in run.paths("e", run.size).chunks(500) {
-        let creates = paths.iter().map(|path| bulk::create(path, EPHEMERAL));
-        owners[0].call(bulk::multi(creates))?;
+        let creates = paths.iter().map(|path| request::create(path, EPHEMERAL));
+        owners[0].call(request::multi(creates))?;
     }
     let list = (op::GET_EPHEMERALS, JuteWriter::new().write_string("/"));
     let listed = run.measure("listing", |_| owners[0].call(list))?;
@@ -63,7 +65,7 @@ pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
     run.measure("reading one long ACL", |run| {
         (0..REPEATS).try_for_each(|_| run.client.call(get_acl(&paths[0])).map(drop))
     })?;
-    let deletes = paths.iter().map(|path| bulk::delete(path));
+    let deletes = paths.iter().map(|path| request::delete(path));
     run.measure_requests("deleting with distinct ACLs", deletes)
 }
 
@@ -80,21 +82,21 @@ pub(super) fn quotas(run: &mut Run<'_>) -> io::Result<()> {
     let defines = || tenants.iter().flat_map(|tenant| define_quota(tenant));
     let removes = || tenants.iter().flat_map(|tenant| remove_quota(tenant));
     let create = |name: &'static str| {
-        let create = move |tenant| bulk::create(&format!("{tenant}/{name}"), PERSISTENT);
+        let create = move |tenant| request::create(&format!("{tenant}/{name}"), PERSISTENT);
         tenants.iter().map(create)
     };
     run.measure_requests("defining", defines())?;
     run.measure_requests("removing", removes())?;
-    run.measure_requests("defining in one multi", [bulk::multi(defines())])?;
+    run.measure_requests("defining in one multi", [request::multi(defines())])?;
     run.measure_requests("writing", create("first"))?;
-    run.measure_requests("writing in one multi", [bulk::multi(create("second"))])?;
+    run.measure_requests("writing in one multi", [request::multi(create("second"))])?;
     run.measure("exceeding in one multi", |run| {
         (0..REPEATS).try_for_each(|_| {
-            run.client.send(&[bulk::multi(create("third"))])?;
+            run.client.send(&[request::multi(create("third"))])?;
             run.client.receive_rejection()
         })
     })?;
-    run.measure_requests("removing in one multi", [bulk::multi(removes())])
+    run.measure_requests("removing in one multi", [request::multi(removes())])
 }
 
 /// Returns the requests that limit the znode at `path` to two descendants.
@@ -114,32 +116,32 @@ pub(super) fn define_quota(path: &str) -> [Request; 3] {
 
 fn remove_quota(path: &str) -> [Request; 3] {
     ["/zookeeper_limits", "/zookeeper_stats", ""]
-        .map(|name| bulk::delete(&format!("{QUOTA_ROOT}{path}{name}")))
+        .map(|name| request::delete(&format!("{QUOTA_ROOT}{path}{name}")))
 }
 
 pub(super) fn multis(run: &mut Run<'_>) -> io::Result<()> {
     let paths = run.paths("znode", run.size);
     let each = |request: fn(&str) -> Request| paths.iter().map(move |path| request(path));
-    let creates = || each(|path| bulk::create(path, PERSISTENT));
-    let updates = || each(|path| bulk::set_data(path, b"changed"));
+    let creates = || each(|path| request::create(path, PERSISTENT));
+    let updates = || each(|path| request::set_data(path, b"changed"));
     let checks = each(|path| (op::CHECK, JuteWriter::new().write_string(path).write_int(1)));
-    let (_, reads) = bulk::multi(each(|path| bulk::read(op::GET_DATA, path, false)));
-    let repeated = |request: Request| bulk::multi(vec![request; paths.len()]);
+    let (_, reads) = request::multi(each(|path| request::read(op::GET_DATA, path, false)));
+    let repeated = |request: Request| request::multi(vec![request; paths.len()]);
 
     run.measure("rolling back", |run| {
-        let failure = bulk::delete("/missing");
-        (run.client).send(&[bulk::multi(creates().chain([failure]))])?;
+        let failure = request::delete("/missing");
+        (run.client).send(&[request::multi(creates().chain([failure]))])?;
         run.client.receive_rejection()
     })?;
-    run.measure_requests("creating", [bulk::multi(creates())])?;
-    run.measure_requests("updating", [bulk::multi(updates())])?;
-    run.measure_requests("checking", [bulk::multi(checks)])?;
+    run.measure_requests("creating", [request::multi(creates())])?;
+    run.measure_requests("updating", [request::multi(updates())])?;
+    run.measure_requests("checking", [request::multi(checks)])?;
     run.measure_requests("reading", [(op::MULTI_READ, reads)])?;
-    let update = bulk::set_data(&paths[0], b"again");
+    let update = request::set_data(&paths[0], b"again");
     run.measure_requests("updating one znode", [repeated(update.clone())])?;
-    let enqueue = bulk::create(&format!("{}/item", run.root()), SEQUENTIAL);
+    let enqueue = request::create(&format!("{}/item", run.root()), SEQUENTIAL);
     run.measure_requests("creating sequential znodes", [repeated(enqueue)])?;
-    let small = updates().map(|own| bulk::multi([own, update.clone()]));
+    let small = updates().map(|own| request::multi([own, update.clone()]));
     run.measure_requests("many small multis", small)?;
-    run.measure_requests("deleting", [bulk::multi(each(bulk::delete))])
+    run.measure_requests("deleting", [request::multi(each(request::delete))])
 }

@@ -6,8 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient, EPHEMERAL, PERSISTENT, Request};
-use compat_tests::wire::{JuteReader, JuteWriter, op};
+use compat_tests::bulk::BulkClient;
+use compat_tests::wire::{EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, op, request};
 
 const RESIDENT_TIMEOUT: Duration = Duration::from_secs(30);
 const VISITOR_TIMEOUT: Duration = Duration::from_secs(6);
@@ -30,7 +30,7 @@ pub(super) struct Churn {
 impl Churn {
     pub(super) fn new(addresses: Vec<SocketAddr>) -> io::Result<Self> {
         let mut client = BulkClient::connect(addresses[0], RESIDENT_TIMEOUT)?;
-        client.call(bulk::create(SESSIONS_PATH, PERSISTENT))?;
+        client.call(request::create(SESSIONS_PATH, PERSISTENT))?;
         Ok(Self {
             residents: addresses.iter().map(|_| None).collect(),
             addresses,
@@ -65,11 +65,11 @@ impl Churn {
         let mut client = BulkClient::connect(self.addresses[member], VISITOR_TIMEOUT)?;
         let recursive = JuteWriter::new().write_string(root);
         client.send(&[
-            bulk::create(&format!("{SESSIONS_PATH}/{number}"), EPHEMERAL),
-            bulk::read(op::GET_DATA, SESSIONS_PATH, true),
-            bulk::read(op::GET_CHILDREN, root, true),
+            request::create(&format!("{SESSIONS_PATH}/{number}"), EPHEMERAL),
+            request::read(op::GET_DATA, SESSIONS_PATH, true),
+            request::read(op::GET_CHILDREN, root, true),
             (op::ADD_WATCH, recursive.write_int(RECURSIVE_WATCH)),
-            bulk::read(op::EXISTS, &format!("/missing-{number}"), true),
+            request::read(op::EXISTS, &format!("/missing-{number}"), true),
         ])?;
         client.receive_rejection()?;
         // The session expires, moves to another member and closes, or just closes.
@@ -82,7 +82,7 @@ impl Churn {
             }
             _ => {}
         }
-        client.call(bulk::close_session()).map(drop)
+        client.call(request::close_session()).map(drop)
     }
 }
 
@@ -95,14 +95,14 @@ fn create_and_watch(client: &mut BulkClient, root: &str, round: usize) -> io::Re
         let body = JuteWriter::new().write_string(path).write_buffer(None);
         (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
     };
-    let creates = [bulk::create(root, PERSISTENT)].into_iter();
-    let mut requests = vec![bulk::multi(creates.chain(paths.iter().map(create)))];
+    let creates = [request::create(root, PERSISTENT)].into_iter();
+    let mut requests = vec![request::multi(creates.chain(paths.iter().map(create)))];
     for (index, path) in paths.iter().enumerate() {
-        requests.push(bulk::set_data(
+        requests.push(request::set_data(
             path,
             &vec![0; (round * 7 + index * 97) % 1000],
         ));
-        requests.push(bulk::read(op::GET_DATA, path, true));
+        requests.push(request::read(op::GET_DATA, path, true));
     }
     client.send(&requests)?;
     client.receive_replies().map(drop)
@@ -111,14 +111,14 @@ fn create_and_watch(client: &mut BulkClient, root: &str, round: usize) -> io::Re
 fn delete_old_rounds(client: &mut BulkClient) -> io::Result<()> {
     // The previous round ran on another member.
     client.send(&[(op::SYNC, JuteWriter::new().write_string("/"))])?;
-    let children = client.call(bulk::read(op::GET_CHILDREN, "/", true))?;
+    let children = client.call(request::read(op::GET_CHILDREN, "/", true))?;
     let mut rounds = JuteReader(&children).read_strings();
     rounds.retain(|name| name.starts_with(ROUND_PREFIX));
     rounds.sort();
     for name in &rounds[..rounds.len().saturating_sub(LIVE_ROUNDS)] {
         let children = (0..ZNODES_PER_ROUND).map(|index| format!("/{name}/{index}"));
         let paths = children.chain([format!("/{name}")]);
-        client.call(bulk::multi(paths.map(|path| bulk::delete(&path))))?;
+        client.call(request::multi(paths.map(|path| request::delete(&path))))?;
     }
     Ok(())
 }

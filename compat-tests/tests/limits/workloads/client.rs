@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::Request;
-use compat_tests::wire::{JuteReader, JuteWriter, connect_request, encode_request, op};
+use compat_tests::wire::{JuteReader, JuteWriter, Request, connect_request, encode_request, op};
 
 use super::plan::Watch;
 use super::requests::{Requests, writer_of};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient, PERSISTENT, Request};
+use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, HostNamespace};
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::faults::network::VirtualNetwork;
@@ -19,9 +19,9 @@ use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind};
-use compat_tests::suite::SkipReason;
+use compat_tests::suite::{SkipReason, allow_connections};
 use compat_tests::tls::TestCertificates;
-use compat_tests::wire::op;
+use compat_tests::wire::{PERSISTENT, Request, op, request};
 use rustls::ClientConfig;
 use tempfile::TempDir;
 
@@ -53,7 +53,7 @@ pub(super) struct Lab<'a> {
 impl<'a> Lab<'a> {
     /// Starts both deployments, and warms them up.
     pub(super) fn start(plan: &'a Plan) -> Result<Self, SkipReason> {
-        bulk::allow_connections(2 * plan.groups.iter().map(|group| group.clients).sum::<usize>())?;
+        allow_connections(2 * plan.groups.iter().map(|group| group.clients).sum::<usize>())?;
         let members = plan.voters + plan.observers;
         let network = VirtualNetwork::create(u8::try_from(2 * members).expect("few members"))?;
         let router = PacketRouter::start_low_overhead(&network, 0)?;
@@ -112,7 +112,9 @@ impl<'a> Lab<'a> {
         let syncs = self.deployments.iter().map(|deployment| {
             let mut client = deployment.open_session(Member::Leader);
             // The plan may have no writes.
-            client.call(bulk::close_session()).expect("close a session");
+            client
+                .call(request::close_session())
+                .expect("close a session");
             deployment.sync.median_duration()
         });
         format!("measured syncs: {:.1?}", Vec::from_iter(syncs))
@@ -230,13 +232,13 @@ impl Deployment {
     fn warm_up(&self, plan: &Plan) {
         let path = "/warm-up";
         let requests = [
-            bulk::set_data(path, b"value"),
-            bulk::multi([bulk::set_data(path, b"value")]),
-            bulk::read(op::GET_DATA, path, true),
-            bulk::read(op::GET_CHILDREN, path, false),
+            request::set_data(path, b"value"),
+            request::multi([request::set_data(path, b"value")]),
+            request::read(op::GET_DATA, path, true),
+            request::read(op::GET_CHILDREN, path, false),
         ];
         let mut leader = self.open_session(Member::Leader);
-        let created = leader.call(bulk::create(path, PERSISTENT));
+        let created = leader.call(request::create(path, PERSISTENT));
         created.expect("create a znode");
         let mut members = Vec::new();
         for group in &plan.groups {

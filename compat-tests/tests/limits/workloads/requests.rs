@@ -1,7 +1,8 @@
 //! The znodes of one run, and the requests with which a client uses them.
 
-use compat_tests::bulk::{self, EPHEMERAL, PERSISTENT, Request};
-use compat_tests::wire::{JuteWriter, create_request_body, op};
+use compat_tests::wire::{
+    EPHEMERAL, JuteWriter, PERSISTENT, Request, create_request_body, op, request,
+};
 
 use super::plan::{Group, Operation, Plan, Watch};
 
@@ -27,7 +28,7 @@ impl Subtree<'_> {
             paths.push(self.group_path(index));
             paths.extend((0..group.clients).map(|client| self.client_path(index, client)));
         }
-        requests.extend(paths.iter().map(|path| bulk::create(path, PERSISTENT)));
+        requests.extend(paths.iter().map(|path| request::create(path, PERSISTENT)));
         requests
     }
 
@@ -95,33 +96,33 @@ impl<'a> Requests<'a> {
         let subtree = self.subtree;
         let own_path = subtree.client_path(self.group, self.client);
         let read_path = subtree.read_path(self.group);
-        let get_data = || bulk::read(op::GET_DATA, &read_path, false);
-        let list = || bulk::read(op::GET_CHILDREN, &subtree.listed_path(), false);
-        let set_data = || bulk::set_data(&own_path, &vec![2; group.write_bytes]);
+        let get_data = || request::read(op::GET_DATA, &read_path, false);
+        let list = || request::read(op::GET_CHILDREN, &subtree.listed_path(), false);
+        let set_data = || request::set_data(&own_path, &vec![2; group.write_bytes]);
         let request = match operation {
             Operation::GetData => get_data(),
-            Operation::MultiRead => (op::MULTI_READ, bulk::multi([get_data(), list()]).1),
+            Operation::MultiRead => (op::MULTI_READ, request::multi([get_data(), list()]).1),
             Operation::GetChildren => list(),
             Operation::Exists => match group.watch {
                 Some(Watch::OneShot(source)) => {
                     let writer = self.issued % subtree.plan.groups[source].clients;
-                    bulk::read(op::EXISTS, &subtree.client_path(source, writer), true)
+                    request::read(op::EXISTS, &subtree.client_path(source, writer), true)
                 }
-                _ => bulk::read(op::EXISTS, &read_path, false),
+                _ => request::read(op::EXISTS, &read_path, false),
             },
             Operation::Sync => (op::SYNC, JuteWriter::new().write_string("/")),
             Operation::SetData => set_data(),
             Operation::Multi => {
                 let check = JuteWriter::new().write_string(&read_path).write_int(0);
-                bulk::multi([(op::CHECK, check), set_data()])
+                request::multi([(op::CHECK, check), set_data()])
             }
             Operation::Lock => {
                 self.holds_lock = !self.holds_lock;
                 let path = format!("{own_path}lock");
                 if self.holds_lock {
-                    bulk::create(&path, EPHEMERAL)
+                    request::create(&path, EPHEMERAL)
                 } else {
-                    bulk::delete(&path)
+                    request::delete(&path)
                 }
             }
         };

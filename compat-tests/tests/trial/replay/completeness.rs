@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use compat_tests::bulk;
 use compat_tests::cache::require_command;
 use compat_tests::ensemble::wait_for;
 use compat_tests::output::{Capture as _, CommandOutput};
@@ -12,7 +11,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteReader};
+use compat_tests::wire::{Client, JuteReader, request};
 use ox_proto::{
     Acl, CloseSessionTxn, CreateTxn, DeleteTxn, SessionId, SetDataTxn, Txn, TxnHeader, TxnRecord,
     Zxid,
@@ -114,8 +113,8 @@ fn logs_with_huge_transactions_are_complete() -> Result<(), SkipReason> {
     // Each multi fits in jute.maxbuffer only without its sequence numbers.
     let prefix = format!("/{}", "n".repeat(995));
     for _ in 0..3 {
-        let creates = (0..1000).map(|_| bulk::create(&prefix, EPHEMERAL | SEQUENTIAL));
-        let (opcode, body) = bulk::multi(creates);
+        let creates = (0..1000).map(|_| request::create(&prefix, EPHEMERAL | SEQUENTIAL));
+        let (opcode, body) = request::multi(creates);
         owner.call_expecting_success(opcode, &body);
     }
     owner.close();

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use compat_tests::bulk::{self, BulkClient, Request};
+use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
@@ -13,6 +13,7 @@ use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
+use compat_tests::wire::{PERSISTENT, Request, request};
 use rustix::process::Signal;
 
 use super::situation::{Role, Situation};
@@ -101,7 +102,7 @@ impl Lab {
                     },
                 );
                 let writers = through.iter().copied().cycle().take(BURST_WRITERS);
-                let request = bulk::set_data(PATH, &vec![7; 1_000_000]);
+                let request = request::set_data(PATH, &vec![7; 1_000_000]);
                 self.write(writers, &vec![request; megabytes / BURST_WRITERS]);
             }
             Situation::DiskStall(roles, seconds) => {
@@ -142,8 +143,8 @@ impl Lab {
             Situation::EventBacklog => {
                 // Each watcher gets 10 MB of events.
                 let path = format!("{EVENTS}/{}", "x".repeat(4000));
-                let batch = |_| bulk::multi((0..100).map(|_| bulk::set_data(&path, b"")));
-                let create = bulk::create(&path, bulk::PERSISTENT);
+                let batch = |_| request::multi((0..100).map(|_| request::set_data(&path, b"")));
+                let create = request::create(&path, PERSISTENT);
                 let requests = [create].into_iter().chain((0..25).map(batch));
                 self.write([Leader], &Vec::from_iter(requests));
                 sleep(secs(15));

@@ -5,11 +5,10 @@ use std::sync::atomic::Ordering;
 use std::thread::{self, sleep};
 use std::time::{Duration, SystemTime};
 
-use compat_tests::bulk::{EPHEMERAL, PERSISTENT};
 use compat_tests::ensemble::{ServerId, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::Client;
+use compat_tests::wire::{Client, EPHEMERAL, PERSISTENT};
 
 use super::drivers::Drivers;
 use super::history::Event;

@@ -1,0 +1,39 @@
+//! Complete requests, for batches and multis.
+
+use super::{JuteWriter, Request, create_request_body, op, set_data_body};
+
+/// Returns a request that creates an empty znode with an open ACL.
+pub fn create(path: &str, flags: i32) -> Request {
+    (op::CREATE, create_request_body(path, b"", flags))
+}
+
+/// Returns a request that sets the data of any version of a znode.
+pub fn set_data(path: &str, data: &[u8]) -> Request {
+    (op::SET_DATA, set_data_body(path, data, -1))
+}
+
+/// Returns a request that deletes any version of a znode.
+pub fn delete(path: &str) -> Request {
+    let body = JuteWriter::new().write_string(path).write_int(-1);
+    (op::DELETE, body)
+}
+
+/// Returns an exists, getData or getChildren request.
+pub fn read(opcode: i32, path: &str, watch: bool) -> Request {
+    let body = JuteWriter::new().write_string(path).write_bool(watch);
+    (opcode, body)
+}
+
+/// Returns a multi of these operations.
+pub fn multi(operations: impl IntoIterator<Item = Request>) -> Request {
+    let mut body = JuteWriter::new();
+    for (opcode, operation) in operations {
+        body = body.write_multi_header(opcode).write_raw(&operation.0);
+    }
+    (op::MULTI, body.write_multi_end())
+}
+
+/// Returns a closeSession request.
+pub fn close_session() -> Request {
+    (op::CLOSE_SESSION, JuteWriter::new())
+}
