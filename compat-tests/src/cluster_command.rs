@@ -53,7 +53,7 @@ pub fn config_path(home: &Path) -> String {
 
 /// Opens a session that outlasts the test without pings.
 pub fn connect(address: SocketAddr) -> Client {
-    Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake")
+    Client::open_session(address, 600_000).expect("complete the handshake")
 }
 
 pub fn authenticate(client: &mut Client, credentials: &str) {

@@ -6,7 +6,6 @@
 pub mod admin_server;
 pub mod advice;
 pub mod apache;
-pub mod bulk;
 pub mod cache;
 pub mod cluster_command;
 pub mod comparison;

@@ -88,7 +88,7 @@ impl WriteLoad {
         address: SocketAddr,
         mut progress: WriterProgress,
     ) -> Result<(Client, WriterProgress), WriterProgress> {
-        let Ok(mut client) = Client::handshake(address, 0, &[0; 16], 30_000) else {
+        let Ok(mut client) = Client::open_session(address, 30_000) else {
             return Err(progress);
         };
         progress.prepared = progress.create_base_znodes(&mut client).is_ok();

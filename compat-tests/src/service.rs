@@ -447,8 +447,7 @@ fn check_session_expiry(ensemble: &Ensemble, subtree: &str) {
     let path = |owner: ServerId| format!("{subtree}/of-{owner}");
     let owners = ensemble.active_members().into_iter().map(|owner| {
         let address = ensemble.client_address(owner);
-        let mut owning =
-            Client::handshake(address, 0, &[0; 16], 4_000).expect("complete the handshake");
+        let mut owning = Client::open_session(address, 4_000).expect("complete the handshake");
         owning.create(&path(owner), b"", EPHEMERAL_FLAG);
         (owner, owning)
     });

@@ -63,7 +63,7 @@ impl TargetCluster {
     pub fn open(is_reference: bool, servers: &[(u8, SocketAddr)]) -> io::Result<Self> {
         let mut members = Vec::new();
         for (sid, address) in servers {
-            let mut admin = Client::handshake(*address, 0, &[0; 16], ADMIN_TIMEOUT_MS)?;
+            let mut admin = Client::open_session(*address, ADMIN_TIMEOUT_MS)?;
             let auth = JuteWriter::new()
                 .write_int(0)
                 .write_string("digest")

@@ -59,7 +59,7 @@ fn time_to_expiry(kind: ServerKind) -> Result<Duration, SkipReason> {
     let mut heir = Client::connect(server.address());
     let timeout = i32::try_from((TICK_TIME * SESSION_TIMEOUT_TICKS).as_millis())
         .expect("the value is in range");
-    let expiring = Client::handshake(server.address(), 0, &[0; 16], timeout);
+    let expiring = Client::open_session(server.address(), timeout);
     let mut expiring = expiring.expect("a session");
     expiring.create("/e", b"", 1);
     heir.call_expecting_success(

@@ -5,6 +5,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use crate::wire::{EVENT_XID, PING_XID, new_session_request};
+
 use super::{
     Connection, JuteReader, JuteWriter, ReceiveResult, SET_WATCHES_XID, Stat, WAIT_TIMEOUT,
     connect_from, connect_request, create_request_body, encode_request, op, session_password,
@@ -38,39 +40,39 @@ pub struct WatchEvent {
 /// A minimal ZooKeeper client that holds one session on one connection.
 #[derive(Debug)]
 pub struct Client {
-    connection: Connection,
-    /// Session ID.
+    pub(super) connection: Connection,
+    /// The session ID, or 0 before the first handshake.
     pub session: i64,
     /// The negotiated session timeout in milliseconds, or 0 if the server refused the session.
     pub timeout_ms: i32,
     /// Events received while waiting for replies.
     pub events: VecDeque<WatchEvent>,
-    next_xid: i32,
+    /// How long to wait for each frame.
+    pub(super) response_timeout: Duration,
+    pub(super) next_xid: i32,
+    /// The xid of each awaited reply and the operation code of its request, oldest first.
+    pub(super) in_flight: VecDeque<(i32, i32)>,
 }
 
 impl Client {
     /// Opens a new session; panics if the server refuses.
     #[track_caller]
     pub fn connect(address: SocketAddr) -> Self {
-        let client = Self::handshake(address, 0, &[0; 16], 30_000).expect("a handshake");
+        let client = Self::open_session(address, 30_000).expect("a handshake");
         assert_ne!(client.timeout_ms, 0, "the server refused a new session");
         client
+    }
+
+    /// Asks for a new session. The client's `timeout_ms` is 0 if the server refuses it.
+    pub fn open_session(address: SocketAddr, timeout_ms: i32) -> io::Result<Self> {
+        let request = new_session_request(timeout_ms);
+        Self::connect_with_request(address, &request, WAIT_TIMEOUT)
     }
 
     /// Resumes a session, using the password derived from its ID. The returned client's
     /// `timeout_ms` is 0 if the server refuses the session.
     pub fn resume_session(address: SocketAddr, session: i64, timeout_ms: i32) -> io::Result<Self> {
-        Self::handshake(address, session, &session_password(session), timeout_ms)
-    }
-
-    /// Sends a ConnectRequest with the given fields.
-    pub fn handshake(
-        address: SocketAddr,
-        session: i64,
-        password: &[u8],
-        timeout_ms: i32,
-    ) -> io::Result<Self> {
-        let request = connect_request(session, password, timeout_ms, 0);
+        let request = connect_request(session, &session_password(session), timeout_ms, 0);
         Self::connect_with_request(address, &request, WAIT_TIMEOUT)
     }
 
@@ -86,30 +88,41 @@ impl Client {
     /// Opens a session from another loopback address.
     pub fn connect_from(source: Ipv4Addr, address: SocketAddr) -> io::Result<Self> {
         let connection = Connection::from_stream(connect_from(source, address)?);
-        let request = connect_request(0, &[0; 16], 30_000, 0);
+        let request = new_session_request(30_000);
         Self::start_session(connection, &request, WAIT_TIMEOUT)
     }
 
     fn start_session(
-        mut connection: Connection,
+        connection: Connection,
         request: &[u8],
         time_limit: Duration,
     ) -> io::Result<Self> {
-        connection.send(request);
-        let ReceiveResult::Frame(frame) = connection.receive_frame(time_limit) else {
+        let mut client = Self::new(connection, WAIT_TIMEOUT);
+        client.connection.send(request);
+        let ReceiveResult::Frame(frame) = client.connection.receive_frame(time_limit) else {
             return Err(io::Error::other("no ConnectResponse"));
         };
-        let mut record = JuteReader(&frame);
-        record.read_int();
-        let timeout_ms = record.read_int();
-        let session = record.read_long();
-        Ok(Self {
+        client.on_connect_response(&frame);
+        Ok(client)
+    }
+
+    pub(super) fn new(connection: Connection, response_timeout: Duration) -> Self {
+        Self {
             connection,
-            session,
-            timeout_ms,
+            session: 0,
+            timeout_ms: 0,
             events: VecDeque::new(),
+            response_timeout,
             next_xid: 1,
-        })
+            in_flight: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn on_connect_response(&mut self, frame: &[u8]) {
+        let mut record = JuteReader(frame);
+        let _protocol_version = record.read_int();
+        self.timeout_ms = record.read_int();
+        self.session = record.read_long();
     }
 
     /// Returns the xid of the next request.
@@ -128,14 +141,31 @@ impl Client {
     pub fn send(&mut self, opcode: i32, body: &JuteWriter) -> i32 {
         let xid = self.next_xid;
         self.next_xid += 1;
-        self.connection.send(&encode_request(xid, opcode, body));
+        self.send_with_xid(xid, opcode, body);
         xid
+    }
+
+    fn send_with_xid(&mut self, xid: i32, opcode: i32, body: &JuteWriter) {
+        let frame = self.encode(xid, opcode, body);
+        self.connection.send(&frame);
+    }
+
+    /// Returns the frame of a request, which from then on counts as in flight.
+    pub(super) fn encode(&mut self, xid: i32, opcode: i32, body: &JuteWriter) -> Vec<u8> {
+        let expected = if opcode == op::PING { PING_XID } else { xid };
+        self.in_flight.push_back((expected, opcode));
+        encode_request(xid, opcode, body)
+    }
+
+    /// Returns the number of unanswered requests, without any sent as bytes on [`Self::connection`].
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
     /// Returns the next reply, queuing any events before it. Fails if the connection closes or
     /// times out.
     pub fn receive_reply(&mut self) -> io::Result<Reply> {
-        self.receive_reply_with_timeout(WAIT_TIMEOUT)
+        self.receive_reply_with_timeout(self.response_timeout)
     }
 
     /// Returns the next reply, queuing any watch events before it. Waits up to `time_limit` for
@@ -148,6 +178,29 @@ impl Client {
         }
     }
 
+    /// Receives the reply to the oldest request in flight, and returns it with that request's
+    /// operation code.
+    ///
+    /// # Panics
+    /// Panics if another reply arrives first.
+    #[track_caller]
+    pub fn receive_in_order(&mut self, time_limit: Duration) -> io::Result<(i32, Reply)> {
+        let oldest = self.in_flight.front().copied();
+        let reply = self.receive_reply_with_timeout(time_limit)?;
+        let (xid, opcode) = oldest.expect("a request is in flight");
+        assert_eq!(reply.xid, xid, "replies are missing or out of order");
+        Ok((opcode, reply))
+    }
+
+    /// Receives `count` replies, and asserts that they indicate success.
+    #[track_caller]
+    pub fn expect_replies(&mut self, count: usize) {
+        for index in 0..count {
+            let reply = self.receive_reply().expect("receive a reply");
+            assert_eq!(reply.error, 0, "reply {index} of {count}");
+        }
+    }
+
     /// Returns the next event. Panics on timeout, or if a reply arrives first.
     #[track_caller]
     pub fn receive_event(&mut self) -> WatchEvent {
@@ -155,7 +208,7 @@ impl Client {
             if let Some(event) = self.events.pop_front() {
                 return event;
             }
-            match self.receive_reply_or_event(WAIT_TIMEOUT) {
+            match self.receive_reply_or_event(self.response_timeout) {
                 Ok(None) => {}
                 Ok(Some(reply)) => panic!("expected an event, got {reply:?}"),
                 Err(error) => panic!("no event: {error}"),
@@ -164,15 +217,15 @@ impl Client {
     }
 
     /// Receives one frame. Returns it if it is a reply, or queues it if it is a watch event.
-    fn receive_reply_or_event(&mut self, time_limit: Duration) -> io::Result<Option<Reply>> {
-        let frame = match self.connection.receive_frame(time_limit) {
-            ReceiveResult::Frame(frame) => frame,
-            ReceiveResult::Closed => return Err(io::ErrorKind::ConnectionReset.into()),
-            ReceiveResult::Timeout => return Err(io::ErrorKind::TimedOut.into()),
-        };
+    pub(super) fn receive_reply_or_event(
+        &mut self,
+        time_limit: Duration,
+    ) -> io::Result<Option<Reply>> {
+        let frame = self.connection.receive_frame(time_limit).into_result()?;
         let mut record = JuteReader(&frame);
         let (xid, zxid, error) = (record.read_int(), record.read_long(), record.read_int());
-        if xid != -1 {
+        if xid != EVENT_XID {
+            self.in_flight.pop_front();
             return Ok(Some(Reply {
                 xid,
                 zxid,
@@ -195,7 +248,7 @@ impl Client {
         let xid = self.send(opcode, body);
         match self.receive_reply() {
             Ok(reply) => {
-                let expected = if opcode == op::PING { -2 } else { xid };
+                let expected = if opcode == op::PING { PING_XID } else { xid };
                 assert_eq!(reply.xid, expected, "replies out of order");
                 reply
             }
@@ -203,10 +256,10 @@ impl Client {
         }
     }
 
-    /// Sends a request with a special xid, such as -4 for auth, and waits for its reply.
+    /// Sends a request with a special xid, such as [`AUTH_XID`], and waits for its reply.
     #[track_caller]
     pub fn call_with_xid(&mut self, xid: i32, opcode: i32, body: &JuteWriter) -> Reply {
-        self.connection.send(&encode_request(xid, opcode, body));
+        self.send_with_xid(xid, opcode, body);
         let reply = self.receive_reply();
         let reply = reply.unwrap_or_else(|error| panic!("no reply to opcode {opcode}: {error}"));
         assert_eq!(reply.xid, xid, "replies out of order");
@@ -260,14 +313,12 @@ impl Client {
     /// fires immediately, before the response, if its znode has changed since the request's
     /// relative zxid.
     pub fn set_data_watches(&mut self, body: &JuteWriter) {
-        self.connection
-            .send(&encode_request(SET_WATCHES_XID, op::SET_WATCHES, body));
+        self.send_with_xid(SET_WATCHES_XID, op::SET_WATCHES, body);
     }
 
-    /// Sends a ping and does not wait for its response, which has the xid -2.
+    /// Sends a ping and does not wait for its response.
     pub fn send_ping(&mut self) {
-        self.connection
-            .send(&encode_request(-2, op::PING, &JuteWriter::new()));
+        self.send_with_xid(PING_XID, op::PING, &JuteWriter::new());
     }
 
     /// Closes the session.

@@ -36,6 +36,12 @@ pub mod op {
     pub const CLOSE_SESSION: i32 = -11;
 }
 
+/// The xid of watch events.
+pub const EVENT_XID: i32 = -1;
+/// The xid of pings.
+pub const PING_XID: i32 = -2;
+/// The xid of auth packets.
+pub const AUTH_XID: i32 = -4;
 /// The xid of setWatches requests.
 pub const SET_WATCHES_XID: i32 = -8;
 

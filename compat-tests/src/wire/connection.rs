@@ -18,6 +18,17 @@ pub enum ReceiveResult {
     Timeout,
 }
 
+impl ReceiveResult {
+    /// Returns the frame, or an error of the kind `ConnectionReset` or `TimedOut`.
+    pub fn into_result(self) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Frame(frame) => Ok(frame),
+            Self::Closed => Err(io::ErrorKind::ConnectionReset.into()),
+            Self::Timeout => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+}
+
 /// A TCP connection that receives length-prefixed frames.
 #[derive(Debug)]
 pub struct Connection {

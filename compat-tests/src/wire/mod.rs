@@ -2,6 +2,7 @@
 //!
 //! Field orders are those of `zookeeper.jute`; integers are big-endian, lengths come first.
 
+mod batch;
 mod client;
 mod codes;
 mod connection;

@@ -32,6 +32,11 @@ pub fn connect_request(session: i64, password: &[u8], timeout_ms: i32, last_zxid
         .into_frame()
 }
 
+/// Returns a framed ConnectRequest for a new session.
+pub fn new_session_request(timeout_ms: i32) -> Vec<u8> {
+    connect_request(0, &[0; 16], timeout_ms, 0)
+}
+
 /// Computes the password of a session. It is derived from the session ID, so every server in an
 /// ensemble can verify it.
 pub fn session_password(session: i64) -> [u8; 16] {

@@ -288,7 +288,7 @@ fn assert_states_equal(description: &str, actual: &LoadedState, expected: &Loade
 /// Writes test data that covers every znode type and state. Returns the IDs of the two sessions
 /// that it leaves open.
 fn write_varied_tree(server: &Server) -> [i64; 2] {
-    let mut client = Client::handshake(server.address(), 0, &[0; 16], SESSION_TIMEOUTS_MS[0])
+    let mut client = Client::open_session(server.address(), SESSION_TIMEOUTS_MS[0])
         .expect("complete the handshake");
     let all = |fields: JuteWriter| fields.write_acl(OPEN_ACL);
 
@@ -498,7 +498,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     client.create("/owned", b"", 0);
     client.create("/owned/one", b"1", 1);
     client.create("/owned/s-", b"1", 3);
-    let mut second = Client::handshake(server.address(), 0, &[0; 16], SESSION_TIMEOUTS_MS[1])
+    let mut second = Client::open_session(server.address(), SESSION_TIMEOUTS_MS[1])
         .expect("complete the handshake");
     second.create("/owned/two", b"2", 1);
     let mut third = Client::connect(server.address());

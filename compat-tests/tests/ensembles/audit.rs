@@ -11,7 +11,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
+    Client, JuteWriter, OPEN_ACL, create_request_body, new_session_request, op, set_acl_body,
+    set_data_body,
 };
 
 /// The audit log configuration suggested in ZooKeeper's logback.xml.
@@ -254,7 +255,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
 
     // A session that is closed, and one that expires.
     client.close();
-    let request = compat_tests::wire::connect_request(0, &[0; 16], 4000, 0);
+    let request = new_session_request(4000);
     let mut silent = Client::connect_with_request(
         ensemble.client_address(sid),
         &request,

@@ -166,8 +166,6 @@ fn write_many(ensemble: &Ensemble, value_bytes: usize) {
     for _ in 0..COUNT {
         client.send(op::SET_DATA, &set_data_body("/", &vec![1; value_bytes], -1));
     }
-    for _ in 0..COUNT {
-        assert_eq!(client.receive_reply().expect("a response").error, 0);
-    }
+    client.expect_replies(COUNT);
     client.close();
 }

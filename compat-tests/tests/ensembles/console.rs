@@ -140,7 +140,7 @@ fn create_znode(client: &mut Client, path: &str, data: &[u8], flags: i32) {
 
 /// Opens a session with a timeout long enough to outlast a slow browser test without sending pings.
 fn connect(server: &Server) -> Client {
-    Client::handshake(server.address(), 0, &[0; 16], 600_000).expect("complete the handshake")
+    Client::open_session(server.address(), 600_000).expect("complete the handshake")
 }
 
 /// Connects a client authenticated as `user`, given as `name:password`.

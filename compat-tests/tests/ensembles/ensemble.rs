@@ -13,7 +13,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::service;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, connect_request, create_request_body, op};
+use compat_tests::wire::{Client, JuteWriter, create_request_body, new_session_request, op};
 
 /// The per-server connection timeout during failover.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -236,7 +236,7 @@ fn check_leader_failover(voters: usize) -> Result<(), SkipReason> {
 /// Returns the zxid of the write.
 #[track_caller]
 fn wait_for_first_write(servers: &[SocketAddr], path: &str, start_time: Instant) -> i64 {
-    let request = connect_request(0, &[0; 16], 30_000, 0);
+    let request = new_session_request(30_000);
     for server in servers.iter().cycle() {
         assert!(
             start_time.elapsed() < Duration::from_secs(60),

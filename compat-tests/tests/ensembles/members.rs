@@ -16,7 +16,7 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, Connection, JuteWriter, OPEN_ACL, ReceiveResult, WAIT_TIMEOUT, connect_request,
-    create_request_body, op, session_password, set_watches_request_body,
+    create_request_body, new_session_request, op, session_password, set_watches_request_body,
 };
 
 const NOT_SERVING_RESPONSE: &str = "This ZooKeeper instance is not currently serving requests\n";
@@ -325,10 +325,6 @@ fn check_connection_is_closed(address: SocketAddr, request: &[u8]) {
     );
 }
 
-fn new_session_request() -> Vec<u8> {
-    connect_request(0, &[0; 16], 30_000, 0)
-}
-
 /// Returns a ConnectRequest from a client that accepts a read-only server.
 fn read_only_connect_request(session: i64, last_zxid: i64) -> Vec<u8> {
     let password = match session {
@@ -347,7 +343,7 @@ fn clients_are_rejected_without_a_leader() -> Result<(), SkipReason> {
         (ensemble.send_four_letter_word(1, "ruok") == "imok").then_some(())
     });
     check_not_serving(&ensemble, 1);
-    for request in [new_session_request(), read_only_connect_request(0, 0)] {
+    for request in [new_session_request(30_000), read_only_connect_request(0, 0)] {
         check_connection_is_closed(ensemble.client_address(1), &request);
     }
     Ok(())
@@ -365,7 +361,7 @@ fn disconnect_during_election_creates_no_session() -> Result<(), SkipReason> {
         let mut connection =
             Connection::open(ensemble.client_address(1)).expect("connect to the server");
         // The server may close the connection immediately.
-        let _ = connection.try_send(&new_session_request());
+        let _ = connection.try_send(&new_session_request(30_000));
     }
     ensemble.start(2)?;
     ensemble.wait_until_all_serving();
@@ -415,7 +411,7 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
     assert_eq!(mntr_value(&ensemble, 1, "peer_state"), None);
 
     let address = ensemble.client_address(1);
-    check_connection_is_closed(address, &new_session_request());
+    check_connection_is_closed(address, &new_session_request(30_000));
     check_connection_is_closed(address, &read_only_connect_request(global, 0));
     check_connection_is_closed(address, &read_only_connect_request(0, i64::MAX));
     let mut client =
@@ -497,7 +493,10 @@ fn leader_serves_can_be_disabled() -> Result<(), SkipReason> {
     });
     let leader = 6 - followers.iter().sum::<ServerId>();
     check_not_serving(&ensemble, leader);
-    check_connection_is_closed(ensemble.client_address(leader), &new_session_request());
+    check_connection_is_closed(
+        ensemble.client_address(leader),
+        &new_session_request(30_000),
+    );
     let mut client = Client::connect(ensemble.client_address(followers[0]));
     client.create("/node", b"", 0);
     client.close();

@@ -153,7 +153,7 @@ fn create_znode_with_children(ensemble: &Ensemble, sid: ServerId, parent_path: &
             &create_request_body(&format!("{parent_path}/{index}"), b"some data", 0),
         );
     }
-    expect_replies(&mut client, count);
+    client.expect_replies(count);
     client.close();
 }
 
@@ -169,16 +169,8 @@ fn delete_children(ensemble: &Ensemble, sid: ServerId, parent_path: &str, count:
                 .write_int(0),
         );
     }
-    expect_replies(&mut client, count);
+    client.expect_replies(count);
     client.close();
-}
-
-#[track_caller]
-fn expect_replies(client: &mut Client, count: usize) {
-    for index in 0..count {
-        let reply = client.receive_reply().expect("receive a reply");
-        assert_eq!(reply.error, 0, "write {index} of {count}");
-    }
 }
 
 /// Makes the leader, server 3, log transactions that the other members never receive. Then kills

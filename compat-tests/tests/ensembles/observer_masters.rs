@@ -118,7 +118,7 @@ fn count_connections_to_port(port: u16) -> usize {
 fn check_pings_are_forwarded(ensemble: &Ensemble) {
     print_line("   a session that only pings stays alive");
     let mut clients = OBSERVER_IDS.map(|sid| {
-        let client = Client::handshake(ensemble.client_address(sid), 0, &[0; 16], 4000);
+        let client = Client::open_session(ensemble.client_address(sid), 4000);
         let mut client = client.expect("a handshake");
         client.create(&format!("/alive-{sid}"), b"", EPHEMERAL_FLAG);
         client

@@ -87,7 +87,7 @@ impl Drop for WriteFlood {
 impl FloodState {
     fn run_client(&self, server: SocketAddr) {
         while !self.is_stopped.load(Ordering::Relaxed) {
-            match Client::handshake(server, 0, &[0; 16], FLOOD_TIMEOUT_MS) {
+            match Client::open_session(server, FLOOD_TIMEOUT_MS) {
                 Ok(client) => self.write_until_disconnected(client),
                 Err(_) => thread::sleep(10 * WRITE_INTERVAL),
             }

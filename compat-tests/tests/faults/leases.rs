@@ -29,7 +29,7 @@ fn configure_ensemble(home: &Path) -> Ensemble {
 }
 
 fn connect(address: SocketAddr) -> Client {
-    Client::handshake(address, 0, &[0; 16], SESSION_TIMEOUT_MS.into()).expect("a handshake")
+    Client::open_session(address, SESSION_TIMEOUT_MS.into()).expect("a handshake")
 }
 
 fn earliest_expiry() -> Instant {

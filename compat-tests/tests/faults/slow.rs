@@ -53,7 +53,7 @@ pub(crate) fn sessions_outlast_slow_syncs() -> Result<(), SkipReason> {
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_config("tickTime", "500");
     let server = setup.start()?;
     let connect = || {
-        let client = Client::handshake(server.address(), 0, &[0; 16], 2_000);
+        let client = Client::open_session(server.address(), 2_000);
         client.expect("a handshake")
     };
     let (mut writer, mut idle) = (connect(), connect());
@@ -171,8 +171,7 @@ pub(crate) fn clock_jumps() -> Result<(), SkipReason> {
         .with_env_var("FAKETIME_DONT_FAKE_MONOTONIC", "1")
         .with_env_var("DONT_FAKE_MONOTONIC", "1");
     let server = setup.start()?;
-    let mut client =
-        Client::handshake(server.address(), 0, &[0; 16], 4_000).expect("complete the handshake");
+    let mut client = Client::open_session(server.address(), 4_000).expect("complete the handshake");
     client.create("/ephemeral", b"", 1);
     client.create("/n", b"", 0);
     let (mut zxid, mut jumped, mut largest) = (0, 0, 0);

@@ -18,7 +18,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, WAIT_TIMEOUT, connect_request, op, session_password, set_data_body,
+    Client, JuteWriter, WAIT_TIMEOUT, connect_request, new_session_request, op, session_password,
+    set_data_body,
 };
 use rustix::net::sockopt::set_socket_linger;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -44,10 +45,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
 fn flood_duration() -> Duration {
     let seconds = count_from_env("OX_FLOOD_SECONDS", 4);
     Duration::from_secs(u64::try_from(seconds).expect("the value is in range"))
-}
-
-fn new_session_request() -> Vec<u8> {
-    connect_request(0, &[0; 16], 30_000, 0)
 }
 
 /// A group of threads that flood a server with connections.
@@ -144,8 +141,7 @@ fn log_tail(server: &Server) -> String {
 
 fn open_sessions(address: SocketAddr, count: usize) -> Vec<Client> {
     let timeout_ms = i32::try_from(SESSION_TIMEOUT.as_millis()).expect("the value is in range");
-    let connect =
-        |_| Client::handshake(address, 0, &[0; 16], timeout_ms).expect("complete the handshake");
+    let connect = |_| Client::open_session(address, timeout_ms).expect("complete the handshake");
     (0..count).map(connect).collect()
 }
 
@@ -171,10 +167,10 @@ fn pings_succeed_during_a_connection_flood() -> Result<(), SkipReason> {
     let server = ServerSetup::new(ServerKind::under_test(), home.path()).start()?;
     let mut clients = open_sessions(server.address(), 100);
     let mut flood = ConnectionFlood::new();
-    flood.start_thread(server.address(), new_session_request(), 0);
+    flood.start_thread(server.address(), new_session_request(30_000), 0);
     flood.start_thread(
         server.address(),
-        new_session_request(),
+        new_session_request(30_000),
         CONNECTIONS_PER_THREAD,
     );
     // A length and nothing after it.
@@ -238,7 +234,7 @@ fn sessions_fail_over_during_a_connection_flood() -> Result<(), SkipReason> {
         .collect();
     let mut flood = ConnectionFlood::new();
     for &address in &others {
-        flood.start_thread(address, new_session_request(), CONNECTIONS_PER_THREAD);
+        flood.start_thread(address, new_session_request(30_000), CONNECTIONS_PER_THREAD);
     }
     ensemble.kill(leader);
     // Flood the new leader for a while, which must not build up an unbounded backlog.
@@ -273,7 +269,7 @@ fn sessions_fail_over_during_a_connection_flood() -> Result<(), SkipReason> {
 fn open_detached_sessions(servers: &[SocketAddr], count: usize, timeout_ms: i32) -> Vec<i64> {
     const THREADS: usize = 50;
     let open = |number: usize| {
-        let client = Client::handshake(servers[number % servers.len()], 0, &[0; 16], timeout_ms);
+        let client = Client::open_session(servers[number % servers.len()], timeout_ms);
         client.expect("a session").session
     };
     thread::scope(|scope| {

@@ -41,9 +41,7 @@ fn send_all(client: &mut Client, opcode: i32, mut bodies: impl Iterator<Item = J
         if count == 0 {
             return;
         }
-        for _ in 0..count {
-            assert_eq!(client.receive_reply().expect("receive a reply").error, 0);
-        }
+        client.expect_replies(count);
     }
 }
 

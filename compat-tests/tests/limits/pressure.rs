@@ -21,8 +21,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_from, connect_request,
-    create_request_body, encode_request, op, set_data_body,
+    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_from, create_request_body,
+    encode_request, new_session_request, op, set_data_body,
 };
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -621,7 +621,7 @@ fn a_burst_of_events_for_clients_that_read() -> Result<(), SkipReason> {
 /// at a time, at 50 bytes per second.
 fn clients_that_send_a_byte_at_a_time() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
-    let mut bytes = connect_request(0, &[0; 16], 30_000, 0);
+    let mut bytes = new_session_request(30_000);
     bytes.extend(encode_request(
         1,
         op::EXISTS,
@@ -740,7 +740,7 @@ fn ten_thousand_half_open_handshakes() -> Result<(), SkipReason> {
 /// Runs in a child process: opens `count` connections, notifies the parent, and keeps them open
 /// until standard input is closed.
 fn open_half_open_connections(address: SocketAddr, count: usize) {
-    let handshake = connect_request(0, &[0; 16], 30_000, 0);
+    let handshake = new_session_request(30_000);
     let streams: Vec<TcpStream> = (0..count)
         .map(|index| {
             let host = u8::try_from(2 + index / 50 % 200).expect("the value is in range");
@@ -799,7 +799,7 @@ fn requests_with_flipped_bits() -> Result<(), SkipReason> {
     let mut random = seeded_rng();
     let end = JuteWriter::new().write_multi_end();
     let good = [
-        connect_request(0, &[0; 16], 30_000, 0),
+        new_session_request(30_000),
         encode_request(1, op::CREATE, &create_request_body("/flipped", b"data", 0)),
         encode_request(2, op::SET_DATA, &set_data_body("/flipped", b"d", -1)),
         encode_request(

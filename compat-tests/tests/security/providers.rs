@@ -5,10 +5,9 @@ use std::net::SocketAddr;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, encode_request, op, set_data_body};
-
-/// The xid of an auth packet.
-const AUTH_XID: i32 = -4;
+use compat_tests::wire::{
+    AUTH_XID, Client, JuteReader, JuteWriter, encode_request, op, set_data_body,
+};
 
 const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
 

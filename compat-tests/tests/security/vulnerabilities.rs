@@ -15,11 +15,12 @@ use compat_tests::programs::oxkeeper_command;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, op, set_acl_body};
+use compat_tests::wire::{
+    AUTH_XID, AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, op, set_acl_body,
+};
 use tempfile::TempDir;
 
 const NO_AUTH: i32 = -102;
-const AUTH_XID: i32 = -4;
 const READ_PERMISSION: i32 = 1;
 const ALL_PERMISSIONS: i32 = 31;
 

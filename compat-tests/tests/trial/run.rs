@@ -15,7 +15,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::txnlog;
-use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{ANN_DIGEST, AUTH_XID, Client, JuteWriter, op, set_data_body};
 use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -23,7 +23,6 @@ use serde_json::{Value, json};
 use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
 
 const SEQUENTIAL: i32 = 2;
-const AUTH_XID: i32 = -4;
 
 pub(super) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_request,
-    create_request_body, encode_request, op,
+    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, create_request_body,
+    encode_request, new_session_request, op,
 };
 
 use super::{
@@ -59,7 +59,7 @@ pub(crate) fn connections_over_the_limit_are_closed() -> Result<(), SkipReason> 
             over = Some(ReceiveResult::Closed);
             continue;
         };
-        connection.send(&connect_request(0, &[0; 16], 10_000, 0));
+        connection.send(&new_session_request(10_000));
         match connection.receive_frame(WAIT_TIMEOUT) {
             ReceiveResult::Frame(_) => clients.push(connection),
             end => over = Some(end),
@@ -73,7 +73,7 @@ pub(crate) fn connections_over_the_limit_are_closed() -> Result<(), SkipReason> 
     let elsewhere = std::net::Ipv4Addr::new(127, 0, 0, 2);
     let stream = compat_tests::wire::connect_from(elsewhere, server.address());
     let mut other = Connection::from_stream(stream.expect("another address"));
-    other.send(&connect_request(0, &[0; 16], 10_000, 0));
+    other.send(&new_session_request(10_000));
     assert!(
         matches!(other.receive_frame(WAIT_TIMEOUT), ReceiveResult::Frame(_)),
         "another address"
@@ -83,7 +83,7 @@ pub(crate) fn connections_over_the_limit_are_closed() -> Result<(), SkipReason> 
     loop {
         // The server may reset a connection over the limit before `connect` returns.
         if let Ok(mut connection) = Connection::open(server.address()) {
-            connection.send(&connect_request(0, &[0; 16], 10_000, 0));
+            connection.send(&new_session_request(10_000));
             if let ReceiveResult::Frame(_) = connection.receive_frame(WAIT_TIMEOUT) {
                 break;
             }
@@ -102,7 +102,7 @@ pub(crate) fn connections_over_the_limit_are_closed() -> Result<(), SkipReason> 
         let Ok(mut connection) = Connection::open(server.address()) else {
             continue;
         };
-        connection.send(&connect_request(0, &[0; 16], 10_000, 0));
+        connection.send(&new_session_request(10_000));
         if let ReceiveResult::Frame(_) = connection.receive_frame(WAIT_TIMEOUT) {
             served.push(connection);
         }
@@ -141,7 +141,7 @@ pub(crate) fn connection_without_handshake_times_out() -> Result<(), SkipReason>
     let (_home, server) =
         start_server(|setup| setup.with_property("zookeeper.nio.sessionlessCnxnTimeout", "1000"))?;
     let started = std::time::Instant::now();
-    let handshake = connect_request(0, &[0; 16], 10_000, 0);
+    let handshake = new_session_request(10_000);
     // One client sends nothing, and another sends an incomplete handshake.
     let mut silent = Connection::open(server.address()).expect("connect to the server");
     let mut slow = Connection::open(server.address()).expect("connect to the server");

@@ -3,14 +3,14 @@
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     Client, Connection, JuteReader, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_request,
-    create_request_body, encode_request, op,
+    create_request_body, encode_request, new_session_request, op,
 };
 
 use super::{assert_closes_silently, default_settings, start_server};
 
 pub(crate) fn invalid_handshake_closes_the_connection_silently() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
-    let complete = connect_request(0, &[0; 16], 10_000, 0);
+    let complete = new_session_request(10_000);
     // The payload: 28 bytes, the password's length, the password, readOnly.
     for cut in 0..complete.len() - 4 - 1 {
         let bytes = JuteWriter::new()
@@ -98,8 +98,7 @@ pub(crate) fn timeouts_are_clamped() -> Result<(), SkipReason> {
         (40_001, 40_000),
         (i32::MAX, 40_000),
     ] {
-        let client = Client::handshake(server.address(), 0, &[0; 16], asked)
-            .expect("complete the handshake");
+        let client = Client::open_session(server.address(), asked).expect("complete the handshake");
         assert_eq!(client.timeout_ms, granted, "asked for {asked}");
         let again = Client::resume_session(server.address(), client.session, 12_345)
             .expect("complete the handshake");
@@ -110,7 +109,7 @@ pub(crate) fn timeouts_are_clamped() -> Result<(), SkipReason> {
 
 pub(crate) fn requests_pipelined_after_the_handshake_are_served() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
-    let mut bytes = connect_request(0, &[0; 16], 10_000, 0);
+    let mut bytes = new_session_request(10_000);
     bytes.extend(encode_request(
         1,
         op::CREATE,

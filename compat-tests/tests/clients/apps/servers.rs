@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use compat_tests::ensemble::{DIGEST_INTERVAL, Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{self, Client, op, set_data_body};
+use compat_tests::wire::{self, Client, new_session_request, op, set_data_body};
 
 /// The session timeout for all applications, which determines how soon a dead process is detected.
 /// It is long enough for three JVMs to start.
@@ -114,7 +114,7 @@ pub(crate) fn creation_zxid(ensemble: &Ensemble, path: &str) -> Option<i64> {
 
 /// Runs a closure with an unauthenticated session on the leader, which never returns stale data.
 pub(crate) fn with_client<T>(ensemble: &Ensemble, work: impl FnOnce(&mut Client) -> T) -> T {
-    let request = wire::connect_request(0, &[0; 16], 30_000, 0);
+    let request = new_session_request(30_000);
     let mut client = wait_for("a session", || {
         let address = ensemble.client_address(ensemble.wait_for_leader());
         Client::connect_with_request(address, &request, wire::WAIT_TIMEOUT).ok()

@@ -8,7 +8,7 @@ use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, WAIT_TIMEOUT, connect_request, create_request_body, op,
+    Client, JuteReader, JuteWriter, WAIT_TIMEOUT, create_request_body, new_session_request, op,
 };
 use ox_clickhouse_codec::compress_block;
 use rand::RngExt as _;
@@ -35,7 +35,7 @@ fn handshake(server: &Server, version: i32, flags: &[u8]) -> (TcpStream, i32, i6
     stream
         .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("set the timeout");
-    let standard = connect_request(0, &[0; 16], 600_000, 0);
+    let standard = new_session_request(600_000);
     let request = [
         &standard[..4],
         &version.to_be_bytes(),

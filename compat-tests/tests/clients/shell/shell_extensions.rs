@@ -40,7 +40,7 @@ impl Fixture {
             .with_property("zookeeper.forceSync", "no")
             .with_env_var("TZ", "UTC");
         let server = setup.start()?;
-        let client = Client::handshake(server.address(), 0, &[0; 16], SESSION_TIMEOUT_MS);
+        let client = Client::open_session(server.address(), SESSION_TIMEOUT_MS);
         Ok(Self {
             client: client.expect("open a session"),
             setup,

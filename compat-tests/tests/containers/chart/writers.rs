@@ -77,7 +77,7 @@ fn write_until_stopped(address: SocketAddr, stop_signal: &Receiver<()>) -> Ackno
 /// new session instead of resuming one, because even a server with stale data accepts a new
 /// session.
 fn create_znode(address: SocketAddr, client: Option<Client>, name: &str) -> io::Result<Client> {
-    let mut client = client.map_or_else(|| Client::handshake(address, 0, &[0; 16], 30_000), Ok)?;
+    let mut client = client.map_or_else(|| Client::open_session(address, 30_000), Ok)?;
     client.send(
         op::CREATE,
         &wire::create_request_body(&format!("/{name}"), b"", 0),

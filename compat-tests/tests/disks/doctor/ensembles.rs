@@ -275,9 +275,7 @@ fn detects_client_overload(kind: ServerKind) -> Result<(), SkipReason> {
     }
     client.get("/large").expect("the znode exists");
     let clients = |timeout_ms| -> Vec<Client> {
-        let client = |_| {
-            Client::handshake(address, 0, &[0; 16], timeout_ms).expect("complete the handshake")
-        };
+        let client = |_| Client::open_session(address, timeout_ms).expect("complete the handshake");
         (0..75).map(client).collect()
     };
     let crowd = clients(60_000);

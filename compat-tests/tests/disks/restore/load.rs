@@ -13,8 +13,7 @@ const REQUESTS_PER_SESSION: usize = 250;
 /// sessions are closed, and the others stay open.
 pub(crate) fn run(address: SocketAddr, transactions: usize) {
     for session in 0..transactions / REQUESTS_PER_SESSION {
-        let mut client =
-            Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake");
+        let mut client = Client::open_session(address, 600_000).expect("complete the handshake");
         let subtree = format!("/s{}", session % 5);
         // From the sixth session on, the znode exists and this fails.
         client.call(op::CREATE, &create_request_body(&subtree, b"parent", 0));

@@ -22,7 +22,7 @@ fn start_ensemble(kind: ServerKind) -> Result<(Ensemble, Client), SkipReason> {
         .with_property("zookeeper.extendedTypesEnabled", "true")
         .start()?;
     let address = ensemble.client_address(ensemble.wait_for_leader());
-    let client = Client::handshake(address, 0, &[0; 16], TIMEOUT_MS).expect("open a session");
+    let client = Client::open_session(address, TIMEOUT_MS).expect("open a session");
     Ok((ensemble, client))
 }
 

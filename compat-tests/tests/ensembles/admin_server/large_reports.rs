@@ -4,13 +4,12 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::wait_for;
 use compat_tests::http::loopback_address;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{EPHEMERAL, op, request};
+use compat_tests::wire::{Client, EPHEMERAL, op, request};
 use serde_json::Value;
 
 /// With these, each session's paths exceed the socket buffers.
@@ -30,7 +29,7 @@ pub(super) fn paused_readers_block_nobody_and_get_each_lasting_entry_once() -> R
     }
 
     leaving
-        .call(request::close_session())
+        .try_call(request::close_session())
         .expect("close the session");
     wait_for("the removal of the watches", || {
         let summary = server.four_letter_word("wchs").expect("query the server");
@@ -99,8 +98,8 @@ pub(super) fn slow_reader_gets_the_whole_report() -> Result<(), SkipReason> {
 }
 
 /// Opens a session that has many ephemeral znodes, and watches them.
-fn own_and_watch(address: SocketAddr, name: &str) -> BulkClient {
-    let mut session = BulkClient::connect(address, Duration::from_secs(40)).expect("connect");
+fn own_and_watch(address: SocketAddr, name: &str) -> Client {
+    let mut session = Client::try_connect(address, Duration::from_secs(40)).expect("connect");
     let padding = "x".repeat(PATH_BYTES);
     let requests = (0..PATH_COUNT).flat_map(|n| {
         let path = format!("/{name}-{n:04}{padding}");

@@ -11,7 +11,7 @@ use compat_tests::ensemble::{
 use compat_tests::faults::network::{FilterAction, FilterRule};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, connect_request, create_request_body, op, set_data_body};
+use compat_tests::wire::{Client, create_request_body, new_session_request, op, set_data_body};
 use compat_tests::{cache, jvm};
 
 /// Longer than any test, so that an open session keeps its ephemerals.
@@ -178,7 +178,7 @@ impl Lab {
     }
 
     pub(super) fn connect(&self, sid: ServerId, timeout_ms: i32) -> Option<Client> {
-        let request = connect_request(0, &[0; 16], timeout_ms, 0);
+        let request = new_session_request(timeout_ms);
         let address = self.ensemble.client_address(sid);
         let client = Client::connect_with_request(address, &request, RESPONSE_TIMEOUT);
         client.ok().filter(|client| client.timeout_ms > 0)

@@ -528,7 +528,7 @@ pub(crate) fn kill_session_needs_only_one_free_connection() -> Result<(), SkipRe
     // The server may not have released the slot of an earlier connection yet.
     let occupy_slot = || {
         wait_for("a free connection", || {
-            Client::handshake(server.address(), 0, &[0; 16], 600_000).ok()
+            Client::open_session(server.address(), 600_000).ok()
         })
     };
     let (mut victim, other) = (occupy_slot(), occupy_slot());

@@ -22,9 +22,7 @@ pub(super) fn fill_tree(member: SocketAddr, megabytes: usize) {
                 &create_request_body(&format!("/n{index}"), &[1; 1000], 0),
             );
         }
-        for _ in 0..200 {
-            assert_eq!(client.receive_reply().expect("a response").error, 0);
-        }
+        client.expect_replies(200);
     }
     client.close();
 }

@@ -6,7 +6,7 @@ use compat_tests::cluster_command::{
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Connection, WAIT_TIMEOUT, connect_request};
+use compat_tests::wire::{Connection, WAIT_TIMEOUT, connect_request, new_session_request};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -88,7 +88,7 @@ pub(super) fn start_says_how_the_previous_run_ended() -> Result<(), SkipReason> 
     let obstacle = setup.snapshot_dir().join("log.1");
     std::fs::create_dir(&obstacle).expect("create the directory");
     let mut connection = Connection::open(server.address()).expect("connect");
-    connection.send(&connect_request(0, &[0; 16], 4000, 0));
+    connection.send(&new_session_request(4000));
     server.wait_for_exit(WAIT_TIMEOUT);
     std::fs::remove_dir(&obstacle).expect("remove the directory");
     setup.start()?.terminate();

@@ -1,6 +1,6 @@
 //! A client that never reconnects, and finds out why its connection was closed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId, wait_for};
@@ -23,8 +23,6 @@ pub(crate) struct Session {
     metrics_port: Option<u16>,
     /// The member's counters before this session was opened.
     baseline: BTreeMap<String, u64>,
-    /// The xids of the unanswered requests.
-    pending: VecDeque<i32>,
 }
 
 impl Session {
@@ -38,7 +36,7 @@ impl Session {
         let baseline = metrics_port.map(read_counters).unwrap_or_default();
         let address = cluster.ensemble.client_address(sid);
         let client = wait_for("a session", || {
-            Client::handshake(address, 0, &[0; 16], timeout_ms).ok()
+            Client::open_session(address, timeout_ms).ok()
         });
         assert_eq!(client.timeout_ms, timeout_ms);
         Self {
@@ -46,24 +44,18 @@ impl Session {
             sid,
             metrics_port,
             baseline,
-            pending: VecDeque::new(),
         }
     }
 
     pub(crate) fn send(&mut self, opcode: i32, body: &JuteWriter) {
-        let xid = self.client.send(opcode, body);
-        self.pending
-            .push_back(if opcode == op::PING { -2 } else { xid });
+        self.client.send(opcode, body);
     }
 
     /// Returns the response to the oldest request, or `None` if the connection is closed.
     #[track_caller]
     pub(crate) fn try_receive(&mut self) -> Option<Reply> {
-        match self.client.receive_reply_with_timeout(ENSEMBLE_TIMEOUT) {
-            Ok(reply) => {
-                assert_eq!(Some(reply.xid), self.pending.pop_front(), "response order");
-                Some(reply)
-            }
+        match self.client.receive_in_order(ENSEMBLE_TIMEOUT) {
+            Ok((_, reply)) => Some(reply),
             Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
             Err(error) => panic!("no response from server {}: {error}", self.sid),
         }

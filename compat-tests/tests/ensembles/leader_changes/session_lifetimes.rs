@@ -6,13 +6,11 @@ use std::time::Duration;
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, op};
+use compat_tests::wire::{Client, PING_XID, op};
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::hung_disk::hang_disk;
 use super::session::{EPHEMERAL_FLAG, Session, path_body};
-
-const PING_XID: i32 = -2;
 
 fn watch_recursively(session: &mut Session, path: &str) {
     session.call(op::ADD_WATCH, &path_body(path).write_int(1));

@@ -120,7 +120,7 @@ pub(crate) fn fatal_error_reaches_the_log_file_and_stdout() -> Result<(), SkipRe
     let server = setup.start_and_snapshot()?;
     // The first write creates the transaction log, which this directory prevents.
     fs::create_dir(setup.snapshot_dir().join("log.1")).expect("create the directory");
-    Client::handshake(server.address(), 0, &[0; 16], 4000).expect_err("the write fails");
+    Client::open_session(server.address(), 4000).expect_err("the write fails");
     let (status, stdout) = server.wait_for_exit(WAIT_TIMEOUT);
     assert_eq!(status.and_then(|status| status.code()), Some(1), "{stdout}");
     assert!(stdout.contains("Exiting with code 1 error="), "{stdout}");

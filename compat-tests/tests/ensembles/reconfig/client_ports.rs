@@ -26,7 +26,7 @@ pub(crate) fn clients_stay_connected_when_the_client_port_changes() -> Result<()
     reconfigure_with_retries(&ensemble, Some(&format!("server.1={line}")), None);
     client.create("/stays", b"", 0);
     let mut other = wait_for("the new port", || {
-        Client::handshake(there.parse().expect("parse the value"), 0, &[0; 16], 30_000).ok()
+        Client::open_session(there.parse().expect("parse the value"), 30_000).ok()
     });
     assert!(other.get("/stays").is_some());
     wait_for("the old port to close", || TcpStream::connect(before).err());

@@ -161,7 +161,7 @@ fn reconfigure_with_retries(
 ) -> String {
     wait_for("a reconfiguration", || {
         let address = ensemble.client_address(ensemble.wait_for_leader());
-        let mut client = Client::handshake(address, 0, &[0; 16], 30_000).ok()?;
+        let mut client = Client::open_session(address, 30_000).ok()?;
         client.send(op::RECONFIG, &reconfig_body(joining, leaving, None, -1));
         let reply = client
             .receive_reply_with_timeout(Duration::from_secs(20))
@@ -204,7 +204,7 @@ fn config_text(reply: &Reply) -> String {
 }
 
 fn read_config_znode(ensemble: &Ensemble, sid: ServerId) -> Option<String> {
-    let mut client = Client::handshake(ensemble.client_address(sid), 0, &[0; 16], 30_000).ok()?;
+    let mut client = Client::open_session(ensemble.client_address(sid), 30_000).ok()?;
     let (data, _) = client.get(CONFIG_ZNODE_PATH)?;
     String::from_utf8(data?).ok()
 }

@@ -4,9 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::wire::{
-    EPHEMERAL, JuteWriter, PERSISTENT, op, request, set_watches_request_body,
+    Client, EPHEMERAL, JuteWriter, PERSISTENT, op, request, set_watches_request_body,
 };
 
 use super::SESSION_TIMEOUT;
@@ -18,16 +17,16 @@ const WAVE: usize = 40;
 
 /// Connects `count` clients. Each has an ephemeral under each of the same parents, and watches the
 /// same znodes. All have just renewed their sessions, so they expire together.
-pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec<BulkClient>> {
+pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec<Client>> {
     let paths = |name, count| Vec::from_iter((0..count).map(|number| format!("/{name}-{number}")));
     let parents = paths("service", EPHEMERALS_PER_CLIENT);
     let watched = paths("setting", WATCHES_PER_CLIENT);
-    let mut creator = BulkClient::connect(address, SESSION_TIMEOUT)?;
+    let mut creator = Client::try_connect(address, SESSION_TIMEOUT)?;
     let znodes = parents.iter().chain(&watched);
-    creator.call(request::multi(
+    creator.try_call(request::multi(
         znodes.map(|it| request::create(it, PERSISTENT)),
     ))?;
-    creator.call(request::close_session())?;
+    creator.try_call(request::close_session())?;
     // No znode has changed since this zxid, so no watch fires.
     let watched = Vec::from_iter(watched.iter().map(String::as_str));
     let set_watches = set_watches_request_body(i64::MAX, &watched);
@@ -36,7 +35,7 @@ pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec
     let mut pinged = Instant::now();
     while fleet.len() < count {
         let wave = (fleet.len()..count).take(WAVE);
-        let wave = wave.map(|_| BulkClient::open(address));
+        let wave = wave.map(|_| Client::open(address));
         let mut wave = wave.collect::<io::Result<Vec<_>>>()?;
         for client in &mut wave {
             client.send_handshake(SESSION_TIMEOUT)?;
@@ -45,14 +44,14 @@ pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec
             client.receive_handshake()?;
             let create = |parent| request::create(&format!("{parent}/{number}"), EPHEMERAL);
             let creates = request::multi(parents.iter().map(create));
-            client.send(&[(op::SET_WATCHES, set_watches.clone()), creates])?;
+            client.send_all(&[(op::SET_WATCHES, set_watches.clone()), creates])?;
         }
         receive_all(&mut wave)?;
         fleet.append(&mut wave);
         if fleet.len() == count || pinged.elapsed() > SESSION_TIMEOUT / 3 {
             pinged = Instant::now();
             for client in &mut fleet {
-                client.send(&[(op::PING, JuteWriter::new())])?;
+                client.send_all(&[(op::PING, JuteWriter::new())])?;
             }
             receive_all(&mut fleet)?;
         }
@@ -60,7 +59,7 @@ pub(super) fn connect_fleet(address: SocketAddr, count: usize) -> io::Result<Vec
     Ok(fleet)
 }
 
-fn receive_all(clients: &mut [BulkClient]) -> io::Result<()> {
-    let mut replies = clients.iter_mut().map(BulkClient::receive_replies);
+fn receive_all(clients: &mut [Client]) -> io::Result<()> {
+    let mut replies = clients.iter_mut().map(Client::receive_replies);
     replies.try_for_each(|reply| reply.map(drop))
 }

@@ -6,8 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::BulkClient;
-use compat_tests::wire::Request;
+use compat_tests::wire::{Client, Request};
 
 use super::SESSION_TIMEOUT;
 
@@ -29,7 +28,7 @@ pub(super) struct Outcome {
 
 impl Probe {
     pub(super) fn start(address: SocketAddr, request: Request) -> Self {
-        let client = BulkClient::connect(address, SESSION_TIMEOUT).expect("connect a probe");
+        let client = Client::try_connect(address, SESSION_TIMEOUT).expect("connect a probe");
         let (running, stopped) = mpsc::channel();
         let thread = thread::spawn(move || repeat(client, address, &request, &stopped));
         Self { running, thread }
@@ -42,7 +41,7 @@ impl Probe {
 }
 
 fn repeat(
-    client: BulkClient,
+    client: Client,
     address: SocketAddr,
     request: &Request,
     stopped: &Receiver<()>,
@@ -52,9 +51,9 @@ fn repeat(
     let mut first_attempt = None;
     while stopped.recv_timeout(REQUEST_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let started = *first_attempt.get_or_insert_with(Instant::now);
-        let reconnect = || BulkClient::connect(address, SESSION_TIMEOUT).ok();
+        let reconnect = || Client::try_connect(address, SESSION_TIMEOUT).ok();
         if let Some(mut client) = connected.take().or_else(reconnect) {
-            match client.call(request.clone()) {
+            match client.try_call(request.clone()) {
                 Ok(_) => (connected, first_attempt) = (Some(client), None),
                 Err(error) => outcome.disconnects.push(error),
             }

@@ -11,7 +11,7 @@ use super::fixture::{
     LONG_SESSION_MS, Members, Standalone, call, connect, resume, wait_for_empty_accounts,
     wait_for_queued_reads,
 };
-use super::pipeline::{Pipeline, get_data};
+use super::pipeline::{Pipeline, get_data, send_repeatedly};
 
 const PATH: &str = "/value";
 const REPETITIONS: usize = 50;
@@ -61,8 +61,8 @@ pub(super) fn accounts_are_released_after_syncs() -> Result<(), SkipReason> {
 
 pub(super) fn accounts_are_released_after_close_session() -> Result<(), SkipReason> {
     let Standalone { server, sync, .. } = &Standalone::start()?;
-    let (mut client, mut pipeline) = queue_reads(server, sync, &write_and_read());
-    pipeline.send(&mut client, &[request::close_session()], 1);
+    let (mut client, pipeline) = queue_reads(server, sync, &write_and_read());
+    send_repeatedly(&mut client, &[request::close_session()], 1);
     sync.release();
     pipeline.finish(&mut client);
     let end = client.receive_reply().expect_err("the connection closes");
@@ -92,7 +92,7 @@ pub(super) fn accounts_are_released_after_a_leader_change() -> Result<(), SkipRe
     members.ensemble.kill(leader);
     members.sync.release();
     // The follower may keep the connection or close it, but must not leave requests unanswered.
-    while pipeline.len() > 0 {
+    while client.in_flight() > 0 {
         if let Err(error) = pipeline.receive(&mut client) {
             assert_eq!(error.kind(), ErrorKind::ConnectionReset);
             break;

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT, op, request,
+    Client, EVENT_XID, JuteReader, JuteWriter, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT,
+    op, request,
 };
 
 use super::fixture::{LONG_SESSION_MS, call, connect};
 
 const ROOT: &str = "/feed";
 const NAME_BYTES: usize = 5000;
-const EVENT_XID: i32 = -1;
 
 /// The events of one batch, which take a megabyte.
 const BATCH_EVENTS: usize = 200;

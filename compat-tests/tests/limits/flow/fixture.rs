@@ -107,7 +107,7 @@ impl Members {
 /// Opens a session with exactly this timeout.
 #[track_caller]
 pub(super) fn connect(address: SocketAddr, timeout_ms: i32) -> Client {
-    let client = Client::handshake(address, 0, &[0; 16], timeout_ms).expect("open a session");
+    let client = Client::open_session(address, timeout_ms).expect("open a session");
     assert_eq!(client.timeout_ms, timeout_ms);
     client
 }

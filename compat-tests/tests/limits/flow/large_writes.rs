@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId};
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
@@ -18,7 +17,7 @@ use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::synchronization::sync_methods_since_startup;
-use compat_tests::wire::{PERSISTENT, request};
+use compat_tests::wire::{Client, PERSISTENT, request};
 
 use super::figures::JVM_OPTIONS;
 use super::lab::link_with;
@@ -54,10 +53,10 @@ const BURSTS: [Burst; 4] = [
 ];
 
 impl Burst {
-    fn connect(self, address: SocketAddr) -> io::Result<Vec<BulkClient>> {
+    fn connect(self, address: SocketAddr) -> io::Result<Vec<Client>> {
         let mut clients = Vec::new();
         for _ in 0..self.clients {
-            let mut client = BulkClient::open(address)?;
+            let mut client = Client::open(address)?;
             client.send_handshake(SESSION_TIMEOUT)?;
             clients.push(client);
         }
@@ -68,12 +67,12 @@ impl Burst {
     }
 
     /// Sends all writes, and returns the time until the last response.
-    fn run(self, clients: &mut [BulkClient]) -> io::Result<Duration> {
+    fn run(self, clients: &mut [Client]) -> io::Result<Duration> {
         let request = [request::set_data(PATH, &vec![b'x'; self.bytes])];
         let started = Instant::now();
         for client in &mut *clients {
             for _ in 0..self.depth {
-                client.send(&request)?;
+                client.send_all(&request)?;
             }
         }
         for client in clients {
@@ -120,8 +119,8 @@ fn tuned(setup: ServerSetup) -> ServerSetup {
 }
 
 fn create_znode(address: SocketAddr) {
-    let mut client = BulkClient::connect(address, SESSION_TIMEOUT).expect("open a session");
-    let created = client.call(request::create(PATH, PERSISTENT));
+    let mut client = Client::try_connect(address, SESSION_TIMEOUT).expect("open a session");
+    let created = client.try_call(request::create(PATH, PERSISTENT));
     created.expect("create the znode");
 }
 
@@ -305,7 +304,7 @@ fn compare(place: &str, addresses: [SocketAddr; 2]) {
 /// Returns the p99 of a client that writes one byte at a time during the bursts.
 fn small_write_p99(burst: Burst, address: SocketAddr) -> Duration {
     let mut clients = burst.connect(address).expect("connect");
-    let mut small = BulkClient::connect(address, SESSION_TIMEOUT).expect("connect");
+    let mut small = Client::try_connect(address, SESSION_TIMEOUT).expect("connect");
     let is_done = AtomicBool::new(false);
     let mut times = Vec::new();
     thread::scope(|scope| {
@@ -316,7 +315,9 @@ fn small_write_p99(burst: Burst, address: SocketAddr) -> Duration {
         });
         while !is_done.load(Ordering::Relaxed) {
             let started = Instant::now();
-            small.call(request::set_data(PATH, b"x")).expect("write");
+            small
+                .try_call(request::set_data(PATH, b"x"))
+                .expect("write");
             times.push(started.elapsed());
         }
     });

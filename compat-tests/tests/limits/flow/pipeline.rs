@@ -1,21 +1,18 @@
 //! Sends requests without waiting, and checks later that each read saw exactly the writes before it.
 
-use std::collections::VecDeque;
 use std::io;
 
-use compat_tests::wire::{Client, JuteReader, Reply, Request, op, request};
+use compat_tests::wire::{Client, JuteReader, Reply, Request, WAIT_TIMEOUT, op, request};
 
 /// The encoded sizes of a stat, and of the header that ends a multiRead response.
 const STAT_BYTES: usize = 68;
 const MULTI_END_BYTES: usize = 9;
-const PING_XID: i32 = -2;
 
 pub(super) const FILTERED_LIST: i32 = 500;
 
-/// The unanswered requests of one client, as pairs of xid and operation code.
+/// Checks the versions in the replies to one client's requests in flight.
 #[derive(Default)]
 pub(super) struct Pipeline {
-    in_flight: VecDeque<(i32, i32)>,
     /// The version that the last successful setData has returned.
     written_version: Option<i32>,
 }
@@ -23,34 +20,15 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// Sends `count` repetitions of `requests` in a new pipeline.
     pub(super) fn start(client: &mut Client, requests: &[Request], count: usize) -> Self {
-        let mut pipeline = Self::default();
-        pipeline.send(client, requests, count);
-        pipeline
-    }
-
-    pub(super) fn send(&mut self, client: &mut Client, requests: &[Request], count: usize) {
-        for (opcode, body) in requests.iter().cycle().take(requests.len() * count) {
-            let xid = if *opcode == op::PING {
-                client.send_ping();
-                PING_XID
-            } else {
-                client.send(*opcode, body)
-            };
-            self.in_flight.push_back((xid, *opcode));
-        }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.in_flight.len()
+        send_repeatedly(client, requests, count);
+        Self::default()
     }
 
     /// Receives the next reply, which must be in order. If it ends with a stat, that must show the
     /// last successful setData, so the pipeline must use one znode that no other client changes.
     #[track_caller]
     pub(super) fn receive(&mut self, client: &mut Client) -> io::Result<Reply> {
-        let reply = client.receive_reply()?;
-        let (xid, opcode) = self.in_flight.pop_front().expect("a request is in flight");
-        assert_eq!(reply.xid, xid, "replies are missing or out of order");
+        let (opcode, reply) = client.receive_in_order(WAIT_TIMEOUT)?;
         if let Some(version) = returned_version(opcode, &reply) {
             if opcode == op::SET_DATA {
                 self.written_version = Some(version);
@@ -64,7 +42,7 @@ impl Pipeline {
     /// Receives successful replies until `remaining` requests are in flight.
     #[track_caller]
     pub(super) fn drain_to(&mut self, client: &mut Client, remaining: usize) {
-        while self.len() > remaining {
+        while client.in_flight() > remaining {
             let reply = self.receive(client).expect("receive a reply");
             assert_eq!(reply.error, 0, "request {}", reply.xid);
         }
@@ -74,6 +52,17 @@ impl Pipeline {
     #[track_caller]
     pub(super) fn finish(mut self, client: &mut Client) {
         self.drain_to(client, 0);
+    }
+}
+
+/// Sends `count` repetitions of `requests`, each in its own write.
+pub(super) fn send_repeatedly(client: &mut Client, requests: &[Request], count: usize) {
+    for (opcode, body) in requests.iter().cycle().take(requests.len() * count) {
+        if *opcode == op::PING {
+            client.send_ping();
+        } else {
+            client.send(*opcode, body);
+        }
     }
 }
 

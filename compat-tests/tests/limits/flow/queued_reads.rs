@@ -9,7 +9,7 @@ use super::fixture::{
     LONG_SESSION_MS, MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted,
     connect, expect_proposals, is_oxkeeper, resume, wait_for_empty_accounts,
 };
-use super::pipeline::{FILTERED_LIST, Pipeline, get_data, multi_read};
+use super::pipeline::{FILTERED_LIST, Pipeline, get_data, multi_read, send_repeatedly};
 
 const PATH: &str = "/value";
 const GROWING_PATH: &str = "/growing";
@@ -153,7 +153,7 @@ pub(super) fn pipeline_that_never_drains_commits_a_batch_per_sync() -> Result<()
             }
         }
         expect_proposals(server, PAIRS_PER_BATCH, || {
-            pipeline.send(&mut client, &pair, PAIRS_PER_BATCH);
+            send_repeatedly(&mut client, &pair, PAIRS_PER_BATCH);
         });
         // This releases the sync of the previous batch, and holds that of this one.
         sync.hold();

@@ -244,7 +244,8 @@ pub(super) fn steady_reader_keeps_its_session_and_frozen_one_expires() -> Result
 
     let started = Instant::now();
     while started.elapsed() < SHORT_SESSION * 3 {
-        pipeline.drain_to(&mut steady, pipeline.len() - pair.len());
+        let remaining = steady.in_flight() - pair.len();
+        pipeline.drain_to(&mut steady, remaining);
         assert!(observer.get("/steady").is_some(), "the reader has expired");
         thread::sleep(TIME_PER_VALUE);
     }

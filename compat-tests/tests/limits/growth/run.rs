@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::mntr::parse_mntr;
-use compat_tests::wire::{PERSISTENT, Request, request};
+use compat_tests::wire::{Client, PERSISTENT, Request, request};
 
 use super::callgrind::ProfiledServer;
 
@@ -35,7 +34,7 @@ pub(super) struct Run<'a> {
     /// The number of clients, znodes or operations, depending on the scenario.
     pub(super) size: usize,
     /// A session that prepares znodes and triggers watches.
-    pub(super) client: BulkClient,
+    pub(super) client: Client,
     pub(super) costs: Vec<Cost>,
 }
 
@@ -49,10 +48,11 @@ impl<'a> Run<'a> {
             server,
             scenario,
             size,
-            client: BulkClient::connect(server.server.address(), LONG_TIMEOUT)?,
+            client: Client::try_connect(server.server.address(), LONG_TIMEOUT)?,
             costs: Vec::new(),
         };
-        run.client.call(request::create(&run.root(), PERSISTENT))?;
+        run.client
+            .try_call(request::create(&run.root(), PERSISTENT))?;
         Ok(run)
     }
 
@@ -108,52 +108,52 @@ impl<'a> Run<'a> {
     }
 
     /// Opens `count` sessions at once.
-    pub(super) fn connect(&self, count: usize) -> io::Result<Vec<BulkClient>> {
+    pub(super) fn connect(&self, count: usize) -> io::Result<Vec<Client>> {
         let address = self.server.server.address();
-        let clients = (0..count).map(|_| BulkClient::open(address));
+        let clients = (0..count).map(|_| Client::open(address));
         let mut clients = clients.collect::<io::Result<Vec<_>>>()?;
         self.shake_hands(&mut clients, LONG_TIMEOUT)?;
         Ok(clients)
     }
 
     /// Resumes all sessions at once on new connections, before the previous ones are closed.
-    pub(super) fn reconnect(&self, clients: &mut [BulkClient]) -> io::Result<()> {
+    pub(super) fn reconnect(&self, clients: &mut [Client]) -> io::Result<()> {
         self.resume(clients, LONG_TIMEOUT)
     }
 
     /// Ends all connections at once, oldest first, and leaves the sessions open.
-    pub(super) fn disconnect(&self, clients: &mut [BulkClient]) -> io::Result<()> {
-        let disconnect = || clients.iter_mut().try_for_each(BulkClient::disconnect);
+    pub(super) fn disconnect(&self, clients: &mut [Client]) -> io::Result<()> {
+        let disconnect = || clients.iter_mut().try_for_each(Client::disconnect);
         self.server.while_paused(disconnect)?;
-        clients.iter_mut().try_for_each(BulkClient::wait_for_close)
+        clients.iter_mut().try_for_each(Client::wait_for_close)
     }
 
     /// Sends each client's requests at once, and receives the replies. `requests` gets the index of
     /// a client.
     pub(super) fn call_all(
         &self,
-        clients: &mut [BulkClient],
+        clients: &mut [Client],
         requests: impl Fn(usize) -> Vec<Request>,
     ) -> io::Result<()> {
         self.send_all(clients, requests)?;
-        let mut replies = clients.iter_mut().map(BulkClient::receive_replies);
+        let mut replies = clients.iter_mut().map(Client::receive_replies);
         replies.try_for_each(|reply| reply.map(drop))
     }
 
     /// Sends each client's requests at once.
     pub(super) fn send_all(
         &self,
-        clients: &mut [BulkClient],
+        clients: &mut [Client],
         requests: impl Fn(usize) -> Vec<Request>,
     ) -> io::Result<()> {
         self.server.while_paused(|| {
             let mut clients = clients.iter_mut().enumerate();
-            clients.try_for_each(|(index, client)| client.send(&requests(index)))
+            clients.try_for_each(|(index, client)| client.send_all(&requests(index)))
         })
     }
 
     /// Measures the closing of all sessions at once.
-    pub(super) fn measure_close(&mut self, mut clients: Vec<BulkClient>) -> io::Result<()> {
+    pub(super) fn measure_close(&mut self, mut clients: Vec<Client>) -> io::Result<()> {
         let sessions = self.metric("zk_global_sessions")?;
         self.measure("closing", |run| {
             run.call_all(&mut clients, |_| vec![request::close_session()])
@@ -163,7 +163,7 @@ impl<'a> Run<'a> {
 
     /// Measures the expiry of all sessions at once. The count includes the reconnection that
     /// shortens their timeout, because a session may expire at any time after it.
-    pub(super) fn measure_expiry(&mut self, mut clients: Vec<BulkClient>) -> io::Result<()> {
+    pub(super) fn measure_expiry(&mut self, mut clients: Vec<Client>) -> io::Result<()> {
         let sessions = self.metric("zk_global_sessions")?;
         self.disconnect(&mut clients)?;
         let count = u32::try_from(clients.len()).expect("the value is in range");
@@ -172,8 +172,8 @@ impl<'a> Run<'a> {
             run.resume(&mut clients, timeout)?;
             // All deadlines pass during the pause, so the sessions expire in the same tick.
             (run.server).while_paused(|| thread::sleep(timeout + TICK));
-            (clients.iter_mut()).try_for_each(BulkClient::wait_for_close)?;
-            run.client.call(request::set_data(&run.root(), b""))
+            (clients.iter_mut()).try_for_each(Client::wait_for_close)?;
+            run.client.try_call(request::set_data(&run.root(), b""))
         })?;
         self.assert_metric("zk_global_sessions", sessions - clients.len())
     }
@@ -191,16 +191,16 @@ impl<'a> Run<'a> {
         Ok(parse_mntr(&text)[name])
     }
 
-    fn resume(&self, clients: &mut [BulkClient], timeout: Duration) -> io::Result<()> {
+    fn resume(&self, clients: &mut [Client], timeout: Duration) -> io::Result<()> {
         let address = self.server.server.address();
         let previous = clients.iter_mut().map(|client| client.reopen(address));
         let _previous = previous.collect::<io::Result<Vec<_>>>()?;
         self.shake_hands(clients, timeout)
     }
 
-    fn shake_hands(&self, clients: &mut [BulkClient], timeout: Duration) -> io::Result<()> {
-        let send = |client: &mut BulkClient| client.send_handshake(timeout);
+    fn shake_hands(&self, clients: &mut [Client], timeout: Duration) -> io::Result<()> {
+        let send = |client: &mut Client| client.send_handshake(timeout);
         (self.server).while_paused(|| clients.iter_mut().try_for_each(send))?;
-        (clients.iter_mut()).try_for_each(BulkClient::receive_handshake)
+        (clients.iter_mut()).try_for_each(Client::receive_handshake)
     }
 }

@@ -2,8 +2,7 @@
 
 use std::io;
 
-use compat_tests::bulk::BulkClient;
-use compat_tests::wire::{EPHEMERAL, Request, request};
+use compat_tests::wire::{Client, EPHEMERAL, Request, request};
 
 use super::run::Run;
 use super::znodes::{QUOTA_ROOT, define_quota};
@@ -54,7 +53,7 @@ pub(super) fn sessions_under_quotas(run: &mut Run<'_>) -> io::Result<()> {
     let by_session = Vec::from_iter(parents.chunks(QUOTAS_PER_SESSION));
     for parents in &by_session {
         let quotas = parents.iter().flat_map(|parent| define_quota(parent));
-        run.client.call(request::multi(quotas))?;
+        run.client.try_call(request::multi(quotas))?;
     }
     let clients = connect_with_ephemerals(run, |index| by_session[index])?;
     run.measure_expiry(clients)?;
@@ -65,10 +64,10 @@ pub(super) fn sessions_under_quotas(run: &mut Run<'_>) -> io::Result<()> {
 fn connect_with_ephemerals<'a>(
     run: &Run<'_>,
     parents: impl Fn(usize) -> &'a [String],
-) -> io::Result<Vec<BulkClient>> {
+) -> io::Result<Vec<Client>> {
     let mut clients = run.connect(run.size)?;
     for (index, client) in clients.iter_mut().enumerate() {
-        client.call(request::multi(ephemerals(parents(index), index)))?;
+        client.try_call(request::multi(ephemerals(parents(index), index)))?;
     }
     Ok(clients)
 }

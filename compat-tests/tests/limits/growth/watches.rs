@@ -2,8 +2,7 @@
 
 use std::io;
 
-use compat_tests::bulk::BulkClient;
-use compat_tests::wire::{JuteWriter, PERSISTENT, Request, op, request};
+use compat_tests::wire::{Client, JuteWriter, PERSISTENT, Request, op, request};
 
 use super::run::{READS_IN_FLIGHT, Run};
 
@@ -155,7 +154,7 @@ fn measure_watches(run: &mut Run<'_>, shape: Shape) -> io::Result<()> {
 
 fn measure_kind(
     run: &mut Run<'_>,
-    clients: &mut [BulkClient],
+    clients: &mut [Client],
     shape: Shape,
     kind: Kind,
     paths: &[String],
@@ -194,11 +193,11 @@ fn measure_kind(
 /// Sends each client's reads, and receives the replies. All fail if their znodes are missing.
 fn call_each(
     run: &Run<'_>,
-    clients: &mut [BulkClient],
+    clients: &mut [Client],
     requests: impl Fn(usize) -> Vec<Request>,
     is_missing: bool,
 ) -> io::Result<()> {
-    let receive = |client: &mut BulkClient, count| {
+    let receive = |client: &mut Client, count| {
         if is_missing {
             (0..count).try_for_each(|_| client.receive_rejection())
         } else {
@@ -207,7 +206,7 @@ fn call_each(
     };
     if let [client] = clients {
         return requests(0).chunks(READS_IN_FLIGHT).try_for_each(|batch| {
-            client.send(batch)?;
+            client.send_all(batch)?;
             receive(client, batch.len())
         });
     }

@@ -28,10 +28,10 @@ pub(super) fn one_large_session(run: &mut Run<'_>) -> io::Result<()> {
     let mut owners = run.connect(1)?;
     for paths in run.paths("e", run.size).chunks(500) {
         let creates = paths.iter().map(|path| request::create(path, EPHEMERAL));
-        owners[0].call(request::multi(creates))?;
+        owners[0].try_call(request::multi(creates))?;
     }
     let list = (op::GET_EPHEMERALS, JuteWriter::new().write_string("/"));
-    let listed = run.measure("listing", |_| owners[0].call(list))?;
+    let listed = run.measure("listing", |_| owners[0].try_call(list))?;
     assert_eq!(JuteReader(&listed).read_strings().len(), run.size);
     run.measure_close(owners)?;
     run.assert_metric("zk_ephemerals_count", 0)
@@ -63,7 +63,7 @@ pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
     })?;
     run.measure_requests("setting one long ACL", [set_acl(&paths[0], &owners)])?;
     run.measure("reading one long ACL", |run| {
-        (0..REPEATS).try_for_each(|_| run.client.call(get_acl(&paths[0])).map(drop))
+        (0..REPEATS).try_for_each(|_| run.client.try_call(get_acl(&paths[0])).map(drop))
     })?;
     let deletes = paths.iter().map(|path| request::delete(path));
     run.measure_requests("deleting with distinct ACLs", deletes)
@@ -92,7 +92,7 @@ pub(super) fn quotas(run: &mut Run<'_>) -> io::Result<()> {
     run.measure_requests("writing in one multi", [request::multi(create("second"))])?;
     run.measure("exceeding in one multi", |run| {
         (0..REPEATS).try_for_each(|_| {
-            run.client.send(&[request::multi(create("third"))])?;
+            run.client.send_all(&[request::multi(create("third"))])?;
             run.client.receive_rejection()
         })
     })?;
@@ -130,7 +130,8 @@ pub(super) fn multis(run: &mut Run<'_>) -> io::Result<()> {
 
     run.measure("rolling back", |run| {
         let failure = request::delete("/missing");
-        (run.client).send(&[request::multi(creates().chain([failure]))])?;
+        run.client
+            .send_all(&[request::multi(creates().chain([failure]))])?;
         run.client.receive_rejection()
     })?;
     run.measure_requests("creating", [request::multi(creates())])?;

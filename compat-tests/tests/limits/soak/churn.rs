@@ -6,8 +6,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use compat_tests::bulk::BulkClient;
-use compat_tests::wire::{EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, op, request};
+use compat_tests::wire::{
+    Client, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, op, request,
+};
 
 const RESIDENT_TIMEOUT: Duration = Duration::from_secs(30);
 const VISITOR_TIMEOUT: Duration = Duration::from_secs(6);
@@ -22,15 +23,15 @@ const RECURSIVE_WATCH: i32 = 1;
 pub(super) struct Churn {
     addresses: Vec<SocketAddr>,
     /// A session on each member that lasts as long as its connection.
-    residents: Vec<Option<BulkClient>>,
+    residents: Vec<Option<Client>>,
     pub(super) rounds: usize,
     pub(super) sessions: usize,
 }
 
 impl Churn {
     pub(super) fn new(addresses: Vec<SocketAddr>) -> io::Result<Self> {
-        let mut client = BulkClient::connect(addresses[0], RESIDENT_TIMEOUT)?;
-        client.call(request::create(SESSIONS_PATH, PERSISTENT))?;
+        let mut client = Client::try_connect(addresses[0], RESIDENT_TIMEOUT)?;
+        client.try_call(request::create(SESSIONS_PATH, PERSISTENT))?;
         Ok(Self {
             residents: addresses.iter().map(|_| None).collect(),
             addresses,
@@ -45,7 +46,7 @@ impl Churn {
         let member = self.rounds % self.addresses.len();
         let mut resident = match self.residents[member].take() {
             Some(resident) => resident,
-            None => BulkClient::connect(self.addresses[member], RESIDENT_TIMEOUT)?,
+            None => Client::try_connect(self.addresses[member], RESIDENT_TIMEOUT)?,
         };
         // Each top-level znode has its own metric series.
         let root = format!("/{ROUND_PREFIX}{:010}", self.rounds);
@@ -55,6 +56,8 @@ impl Churn {
             self.sessions += 1;
             self.visit(member, &root)?;
         }
+        // A resident would otherwise keep its events for the whole run.
+        resident.events.clear();
         self.residents[member] = Some(resident);
         Ok(())
     }
@@ -62,9 +65,9 @@ impl Churn {
     /// Runs a short session that leaves its watches and its ephemeral to the server to remove.
     fn visit(&self, member: usize, root: &str) -> io::Result<()> {
         let number = self.sessions;
-        let mut client = BulkClient::connect(self.addresses[member], VISITOR_TIMEOUT)?;
+        let mut client = Client::try_connect(self.addresses[member], VISITOR_TIMEOUT)?;
         let recursive = JuteWriter::new().write_string(root);
-        client.send(&[
+        client.send_all(&[
             request::create(&format!("{SESSIONS_PATH}/{number}"), EPHEMERAL),
             request::read(op::GET_DATA, SESSIONS_PATH, true),
             request::read(op::GET_CHILDREN, root, true),
@@ -82,12 +85,12 @@ impl Churn {
             }
             _ => {}
         }
-        client.call(request::close_session()).map(drop)
+        client.try_call(request::close_session()).map(drop)
     }
 }
 
 /// Creates znodes with distinct ACLs and varying sizes. Their watches fire when they are deleted.
-fn create_and_watch(client: &mut BulkClient, root: &str, round: usize) -> io::Result<()> {
+fn create_and_watch(client: &mut Client, root: &str, round: usize) -> io::Result<()> {
     let paths = Vec::from_iter((0..ZNODES_PER_ROUND).map(|index| format!("{root}/{index}")));
     let create = |path: &String| -> Request {
         let user = format!("{path}:hash");
@@ -104,21 +107,21 @@ fn create_and_watch(client: &mut BulkClient, root: &str, round: usize) -> io::Re
         ));
         requests.push(request::read(op::GET_DATA, path, true));
     }
-    client.send(&requests)?;
+    client.send_all(&requests)?;
     client.receive_replies().map(drop)
 }
 
-fn delete_old_rounds(client: &mut BulkClient) -> io::Result<()> {
+fn delete_old_rounds(client: &mut Client) -> io::Result<()> {
     // The previous round ran on another member.
-    client.send(&[(op::SYNC, JuteWriter::new().write_string("/"))])?;
-    let children = client.call(request::read(op::GET_CHILDREN, "/", true))?;
+    client.send_all(&[(op::SYNC, JuteWriter::new().write_string("/"))])?;
+    let children = client.try_call(request::read(op::GET_CHILDREN, "/", true))?;
     let mut rounds = JuteReader(&children).read_strings();
     rounds.retain(|name| name.starts_with(ROUND_PREFIX));
     rounds.sort();
     for name in &rounds[..rounds.len().saturating_sub(LIVE_ROUNDS)] {
         let children = (0..ZNODES_PER_ROUND).map(|index| format!("/{name}/{index}"));
         let paths = children.chain([format!("/{name}")]);
-        client.call(request::multi(paths.map(|path| request::delete(&path))))?;
+        client.try_call(request::multi(paths.map(|path| request::delete(&path))))?;
     }
     Ok(())
 }

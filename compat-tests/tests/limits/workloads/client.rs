@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
-use compat_tests::wire::{JuteReader, JuteWriter, Request, connect_request, encode_request, op};
+use compat_tests::wire::{
+    EVENT_XID, JuteReader, JuteWriter, PING_XID, Request, encode_request, new_session_request, op,
+};
 
 use super::plan::Watch;
 use super::requests::{Requests, writer_of};
 use super::transport::Transport;
 
-const EVENT_XID: i32 = -1;
-const PING_XID: i32 = -2;
 const SESSION_EXPIRED: i32 = -112;
 /// The event that Apache sends before it closes a connection.
 const SESSION_EVENT: i32 = -1;
@@ -61,7 +61,7 @@ impl<'a> Client<'a> {
     pub(super) fn connect(mut transport: Transport, requests: Requests<'a>) -> io::Result<Self> {
         let timeout_ms = requests.group().session_timeout_ms;
         let requested = i32::try_from(timeout_ms).expect("the value is in range");
-        transport.enqueue(&connect_request(0, &[0; 16], requested, 0))?;
+        transport.enqueue(&new_session_request(requested))?;
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         loop {
             transport.exchange(deadline)?;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, HostNamespace};
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::faults::network::VirtualNetwork;
@@ -21,7 +20,7 @@ use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, allow_connections};
 use compat_tests::tls::TestCertificates;
-use compat_tests::wire::{PERSISTENT, Request, op, request};
+use compat_tests::wire::{Client, PERSISTENT, Request, op, request};
 use rustls::ClientConfig;
 use tempfile::TempDir;
 
@@ -113,7 +112,7 @@ impl<'a> Lab<'a> {
             let mut client = deployment.open_session(Member::Leader);
             // The plan may have no writes.
             client
-                .call(request::close_session())
+                .try_call(request::close_session())
                 .expect("close a session");
             deployment.sync.median_duration()
         });
@@ -215,8 +214,8 @@ impl Deployment {
         Transport::connect(address, tls, self.client_buffer_bytes)
     }
 
-    fn open_session(&self, member: Member) -> BulkClient {
-        BulkClient::connect(self.address(member), SETUP_TIMEOUT).expect("open a session")
+    fn open_session(&self, member: Member) -> Client {
+        Client::try_connect(self.address(member), SETUP_TIMEOUT).expect("open a session")
     }
 
     /// Creates the znodes of a run, with fast syncs. Creating a session takes a later transaction, so
@@ -238,7 +237,7 @@ impl Deployment {
             request::read(op::GET_CHILDREN, path, false),
         ];
         let mut leader = self.open_session(Member::Leader);
-        let created = leader.call(request::create(path, PERSISTENT));
+        let created = leader.try_call(request::create(path, PERSISTENT));
         created.expect("create a znode");
         let mut members = Vec::new();
         for group in &plan.groups {

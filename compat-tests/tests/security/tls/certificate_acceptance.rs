@@ -12,7 +12,7 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{self, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{JuteWriter, connect_request};
+use compat_tests::wire::{JuteWriter, new_session_request};
 
 use super::certificate_kinds::{self, AcceptanceByRole, CertificateCase, SentChain};
 use super::openssl::{CertificateSpec, LOOPBACK_SAN, TestPki};
@@ -229,7 +229,7 @@ fn collect_acceptance_results(
             peer.poll_acceptance()
         })
     };
-    let session = connect_request(0, &[0; 16], 4000, 0);
+    let session = new_session_request(4000);
     let verdicts = kinds.into_iter().enumerate().map(|(index, kind)| {
         let name = format!("k{index}");
         let verdict = [
@@ -301,7 +301,7 @@ fn try_client_certificates<const N: usize>(
             &pki.issue_leaf_certificate("own", LOOPBACK_SAN),
         );
     let _server = change(setup).start()?;
-    let session = connect_request(0, &[0; 16], 4000, 0);
+    let session = new_session_request(4000);
     Ok(names.map(|name| {
         OpensslPeer::connect_to_port(pki, name, &secure, &session).wait_for_acceptance()
     }))

@@ -8,13 +8,13 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, OPEN_ACL, SET_WATCHES_XID, create_request_body, encode_request, op,
-    set_acl_body, set_data_body,
+    AUTH_XID, Client, JuteWriter, OPEN_ACL, SET_WATCHES_XID, create_request_body, encode_request,
+    op, set_acl_body, set_data_body,
 };
 
 use super::{
-    ALL_PERMISSIONS, AUTH_XID, CREATOR_ONLY_ACL, NO_AUTH, READ_PERMISSION, connect_as_owner,
-    create_znode, set_acl, start,
+    ALL_PERMISSIONS, CREATOR_ONLY_ACL, NO_AUTH, READ_PERMISSION, connect_as_owner, create_znode,
+    set_acl, start,
 };
 
 const BAD_ARGUMENTS: i32 = -8;

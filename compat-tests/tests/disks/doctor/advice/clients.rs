@@ -156,7 +156,7 @@ fn close_excess_connections(incident: &mut Incident) -> Outcome {
     incident.ensemble.set_config_on_all("maxClientCnxns", "10");
     incident.start()?;
     let addresses = [1, 2, 3].map(|sid| incident.ensemble.client_address(sid));
-    let connect = |address| Client::handshake(address, 0, &[0; 16], 120_000);
+    let connect = |address| Client::open_session(address, 120_000);
     let clients = Vec::from_iter(addresses.repeat(20).into_iter().flat_map(connect));
     let slow = "strace -f -o /dev/null -e trace=connect -e inject=connect:delay_exit=100000";
     let report = incident.shell(&format!(
@@ -178,8 +178,7 @@ fn raise_session_timeout(incident: &mut Incident) -> Outcome {
     incident.start()?;
     let leader = incident.ensemble.wait_for_leader();
     let address = incident.ensemble.client_address(leader);
-    let connect =
-        |timeout_ms| Client::handshake(address, 0, &[0; 16], timeout_ms).expect("open a session");
+    let connect = |timeout_ms| Client::open_session(address, timeout_ms).expect("open a session");
     let mut patient = connect(120_000);
     let _expiring = Vec::from_iter((0..100).map(|_| connect(2_000)));
     let advice = incident.diagnose(&format!("../server-{leader}/server.log"));

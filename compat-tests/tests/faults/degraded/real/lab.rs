@@ -5,7 +5,6 @@ use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use compat_tests::bulk::BulkClient;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
@@ -13,7 +12,7 @@ use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{PERSISTENT, Request, request};
+use compat_tests::wire::{Client, PERSISTENT, Request, request};
 use rustix::process::Signal;
 
 use super::situation::{Role, Situation};
@@ -202,7 +201,7 @@ impl Lab {
     /// Opens a session on each member in `writers`, and then sends all requests on each at once.
     fn write(&self, writers: impl IntoIterator<Item = Role>, requests: &[Request]) {
         let kind = self.ensemble.server_kind(self.member(Role::Leader));
-        let connect = |role| BulkClient::connect(self.address(role), Duration::from_secs(40));
+        let connect = |role| Client::try_connect(self.address(role), Duration::from_secs(40));
         let clients = Vec::from_iter(writers.into_iter().map(connect));
         thread::scope(|scope| {
             for client in clients {

@@ -130,7 +130,7 @@ fn open_dead_clients(lab: &Lab, situation: Situation) -> Vec<(String, Duration, 
     }
     let open = |&seconds: &u64| {
         let timeout_ms = (seconds * 1000).try_into().expect("the timeout is short");
-        let client = Client::handshake(lab.address(Role::Follower), 0, &[0; 16], timeout_ms);
+        let client = Client::open_session(lab.address(Role::Follower), timeout_ms);
         let (mut client, name) = (client.expect("open a session"), format!("dead-{seconds}"));
         client.create(&format!("{SESSIONS}/{name}"), b"", EPHEMERAL);
         (name, Duration::from_secs(seconds), client)

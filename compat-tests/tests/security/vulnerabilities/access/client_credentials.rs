@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use compat_tests::ports::ReservedPort;
 use compat_tests::tls::{Stream, TransportSecurity};
-use compat_tests::wire::{JuteReader, JuteWriter, connect_request, encode_request, op};
+use compat_tests::wire::{JuteReader, JuteWriter, encode_request, new_session_request, op};
 use ox_sasl::{DigestInitiator, SaslService};
 use ox_secret::Secret;
 
@@ -173,9 +173,7 @@ impl Caller {
     /// Opens a session and authenticates it with all of the caller's credentials.
     pub(super) fn open_session(&self, stream: Box<dyn Stream>) -> io::Result<ClientSession> {
         let mut session = ClientSession { stream, id: 0 };
-        session
-            .stream
-            .write_all(&connect_request(0, &[0; 16], 600_000, 0))?;
+        session.stream.write_all(&new_session_request(600_000))?;
         session.id = JuteReader(&session.read_frame()?[8..]).read_long();
         self.authenticate(session)
     }

@@ -1,57 +1,31 @@
-//! A client for tests with thousands of sessions or requests. Sending and receiving are separate
-//! steps, so one thread can keep many clients busy.
+//! The client's methods for tests with thousands of sessions or requests. Sending and receiving are
+//! separate steps, so one thread can keep many clients busy. Failures are errors, not panics.
 
-use std::collections::VecDeque;
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use crate::wire::{
-    Connection, JuteReader, ReceiveResult, Request, SET_WATCHES_XID, connect_request,
-    encode_request, op, session_password,
+use super::{
+    Client, Connection, JuteReader, PING_XID, Request, SET_WATCHES_XID, connect_request, op,
+    session_password,
 };
 
-/// The default response timeout, which allows for a server under a profiler on a busy machine.
+/// The response timeout of [`Client::open`], which allows for a profiled server on a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
-const EVENT_XID: i32 = -1;
-const PING_XID: i32 = -2;
 /// The type of each result of a failed multi.
 const ERROR_RESULT: i32 = -1;
 
-/// One session and its current connection.
-#[derive(Debug)]
-pub struct BulkClient {
-    connection: Connection,
-    /// The session ID, or 0 before the first handshake.
-    session: i64,
-    next_xid: i32,
-    /// The operation codes of the requests in flight, oldest first.
-    in_flight: VecDeque<i32>,
-    /// The number of events that arrived while replies were awaited.
-    events: usize,
-    /// How long to wait for each frame.
-    pub response_timeout: Duration,
-}
-
-impl BulkClient {
+impl Client {
     /// Opens a connection without sending a handshake.
     pub fn open(address: SocketAddr) -> io::Result<Self> {
-        Ok(Self {
-            connection: Connection::open(address)?,
-            session: 0,
-            next_xid: 1,
-            in_flight: VecDeque::new(),
-            events: 0,
-            response_timeout: RESPONSE_TIMEOUT,
-        })
+        Ok(Self::new(Connection::open(address)?, RESPONSE_TIMEOUT))
     }
 
-    /// Opens a new session. Like a client library, it waits for a response for two thirds of the
+    /// Opens a new session. Like a client library, it waits for each response for two thirds of the
     /// session timeout.
-    pub fn connect(address: SocketAddr, session_timeout: Duration) -> io::Result<Self> {
-        let mut client = Self::open(address)?;
-        client.response_timeout = session_timeout * 2 / 3;
+    pub fn try_connect(address: SocketAddr, session_timeout: Duration) -> io::Result<Self> {
+        let mut client = Self::new(Connection::open(address)?, session_timeout * 2 / 3);
         client.send_handshake(session_timeout)?;
         client.receive_handshake()?;
         Ok(client)
@@ -75,18 +49,16 @@ impl BulkClient {
     /// Receives the response to the handshake. Fails if the session has expired.
     pub fn receive_handshake(&mut self) -> io::Result<()> {
         let frame = self.receive_frame()?;
-        let mut record = JuteReader(&frame);
-        let (_version, timeout_ms) = (record.read_int(), record.read_int());
-        if timeout_ms <= 0 {
+        self.on_connect_response(&frame);
+        if self.timeout_ms <= 0 {
             return Err(io::Error::other("the session has expired"));
         }
-        self.session = record.read_long();
         Ok(())
     }
 
     /// Sends requests in one write, without waiting for the replies.
-    pub fn send(&mut self, requests: &[Request]) -> io::Result<()> {
-        let bytes = self.encode(requests);
+    pub fn send_all(&mut self, requests: &[Request]) -> io::Result<()> {
+        let bytes = self.encode_all(requests);
         self.connection.try_send(&bytes)
     }
 
@@ -96,21 +68,14 @@ impl BulkClient {
     /// Returns [`io::ErrorKind::InvalidInput`] if the server has rejected a request.
     pub fn receive_replies(&mut self) -> io::Result<Vec<u8>> {
         let mut body = Vec::new();
-        while let Some(&opcode) = self.in_flight.front() {
-            let frame = self.receive_frame()?;
-            let mut record = JuteReader(&frame);
-            let (xid, _zxid, error) = (record.read_int(), record.read_long(), record.read_int());
-            if xid == EVENT_XID {
-                self.events += 1;
-                continue;
-            }
-            self.in_flight.pop_front();
-            body = record.0.to_vec();
+        while let Some(&(_, opcode)) = self.in_flight.front() {
+            let reply = self.receive_reply()?;
             let is_multi = [op::MULTI, op::MULTI_READ].contains(&opcode);
-            if error != 0 || is_multi && record.read_int() == ERROR_RESULT {
-                let message = format!("opcode {opcode} was rejected (error code {error})");
+            if reply.error != 0 || is_multi && JuteReader(&reply.body).read_int() == ERROR_RESULT {
+                let message = format!("opcode {opcode} was rejected (error code {})", reply.error);
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
+            body = reply.body;
         }
         Ok(body)
     }
@@ -124,15 +89,15 @@ impl BulkClient {
         }
     }
 
-    /// Sends one request, and returns the body of its reply.
-    pub fn call(&mut self, request: Request) -> io::Result<Vec<u8>> {
-        self.send(&[request])?;
+    /// Sends one request that must succeed, and returns the body of its reply.
+    pub fn try_call(&mut self, request: Request) -> io::Result<Vec<u8>> {
+        self.send_all(&[request])?;
         self.receive_replies()
     }
 
     /// Sends any number of requests as fast as the server reads them, and receives the replies.
     pub fn pipeline(&mut self, requests: impl IntoIterator<Item = Request>) -> io::Result<()> {
-        let bytes = self.encode(&Vec::from_iter(requests));
+        let bytes = self.encode_all(&Vec::from_iter(requests));
         let mut stream = self.connection.stream().try_clone()?;
         stream.set_write_timeout(Some(self.response_timeout))?;
         thread::scope(|scope| {
@@ -144,12 +109,11 @@ impl BulkClient {
 
     /// Consumes `count` watch events. No request may be in flight.
     pub fn receive_events(&mut self, count: usize) -> io::Result<()> {
-        while self.events < count {
-            let frame = self.receive_frame()?;
-            assert_eq!(JuteReader(&frame).read_int(), EVENT_XID, "not an event");
-            self.events += 1;
+        while self.events.len() < count {
+            let reply = self.receive_reply_or_event(self.response_timeout)?;
+            assert!(reply.is_none(), "not an event: {reply:?}");
         }
-        self.events -= count;
+        self.events.drain(..count);
         Ok(())
     }
 
@@ -170,7 +134,7 @@ impl BulkClient {
         }
     }
 
-    fn encode(&mut self, requests: &[Request]) -> Vec<u8> {
+    fn encode_all(&mut self, requests: &[Request]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for (opcode, body) in requests {
             let xid = match *opcode {
@@ -179,17 +143,13 @@ impl BulkClient {
                 _ => self.next_xid,
             };
             self.next_xid += 1;
-            self.in_flight.push_back(*opcode);
-            bytes.extend_from_slice(&encode_request(xid, *opcode, body));
+            bytes.extend_from_slice(&self.encode(xid, *opcode, body));
         }
         bytes
     }
 
     fn receive_frame(&mut self) -> io::Result<Vec<u8>> {
-        match self.connection.receive_frame(self.response_timeout) {
-            ReceiveResult::Frame(frame) => Ok(frame),
-            ReceiveResult::Closed => Err(io::ErrorKind::ConnectionReset.into()),
-            ReceiveResult::Timeout => Err(io::ErrorKind::TimedOut.into()),
-        }
+        let received = self.connection.receive_frame(self.response_timeout);
+        received.into_result()
     }
 }
