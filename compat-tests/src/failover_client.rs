@@ -14,17 +14,13 @@ use ox_check::{ConnectionId, OpId};
 use crate::ensemble::ENSEMBLE_TIMEOUT;
 use crate::history::HistoryRecorder;
 use crate::wire::{
-    Client, JuteWriter, Reply, SET_WATCHES_XID, WatchEvent, connect_request, op, session_password,
-    set_watches_request_body,
+    Client, JuteWriter, Reply, SESSION_EXPIRED, SESSION_MOVED, SET_WATCHES_XID, WatchEvent,
+    connect_request, op, session_password, set_watches_request_body,
 };
 
 /// The handshake timeout, after which the client tries the next server. A starting server may
 /// accept a connection and never respond.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The error codes for a session that has expired or has moved to another server.
-const SESSION_EXPIRED: i32 = -112;
-const SESSION_MOVED: i32 = -118;
 
 /// A client that resumes its session on another server when its connection fails.
 #[derive(Debug)]

@@ -14,31 +14,15 @@ use crate::ensemble::{Ensemble, ServerId, wait_for};
 use crate::server::ServerKind;
 use crate::suite::print_line;
 use crate::wire::{
-    Client, JuteReader, JuteWriter, OPEN_ACL, WAIT_TIMEOUT, WatchEvent, connect_request,
+    BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_AUTH, NO_NODE,
+    NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED, NODE_DELETED, NODE_EXISTS, OPEN_ACL,
+    SEQUENTIAL, SESSION_EXPIRED, SESSION_MOVED, WAIT_TIMEOUT, WatchEvent, connect_request,
     create_request_body, op, session_password, set_acl_body, set_data_body,
     set_watches_request_body,
 };
 
 /// The interval between background writes, whose only purpose is to trigger commits.
 const BACKGROUND_WRITE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// ZooKeeper error codes that the checks expect.
-const NO_NODE: i32 = -101;
-const NO_AUTH: i32 = -102;
-const BAD_VERSION: i32 = -103;
-const NODE_EXISTS: i32 = -110;
-const SESSION_EXPIRED: i32 = -112;
-const SESSION_MOVED: i32 = -118;
-
-/// The flags of a create request.
-const EPHEMERAL_FLAG: i32 = 1;
-const SEQUENTIAL_FLAG: i32 = 2;
-
-/// Watch event types.
-const NODE_CREATED: i32 = 1;
-const NODE_DELETED: i32 = 2;
-const NODE_DATA_CHANGED: i32 = 3;
-const NODE_CHILDREN_CHANGED: i32 = 4;
 
 type ServiceCheck = fn(&Ensemble, &str);
 
@@ -226,7 +210,7 @@ fn check_sequential_names(ensemble: &Ensemble, subtree: &str) {
         .take(12)
         .enumerate()
     {
-        let made = connect_to_member(ensemble, *sid).create(&prefix, b"", SEQUENTIAL_FLAG);
+        let made = connect_to_member(ensemble, *sid).create(&prefix, b"", SEQUENTIAL);
         assert_eq!(made, format!("{prefix}{count:010}"), "through server {sid}");
     }
 }
@@ -286,7 +270,7 @@ fn check_session_moves(ensemble: &Ensemble, subtree: &str) {
     let mut client = connect_to_member(ensemble, holder);
     let (session, path) = (client.session, format!("{subtree}/mine"));
     let mut zxid = client
-        .call_expecting_success(op::CREATE, &create_request_body(&path, b"", EPHEMERAL_FLAG))
+        .call_expecting_success(op::CREATE, &create_request_body(&path, b"", EPHEMERAL))
         .zxid;
     for sid in &sids {
         let mut next = resume_session(ensemble.client_address(*sid), session, zxid);
@@ -435,7 +419,7 @@ fn check_session_close(ensemble: &Ensemble, subtree: &str) {
     for owner in ensemble.active_members() {
         let path = format!("{subtree}/of-{owner}");
         let mut owning = connect_to_member(ensemble, owner);
-        owning.create(&path, b"", EPHEMERAL_FLAG);
+        owning.create(&path, b"", EPHEMERAL);
         let ephemeral = [(path, owning.session)];
         let mut watching = set_watches_on_all_members(ensemble, &ephemeral, || {});
         owning.close();
@@ -448,7 +432,7 @@ fn check_session_expiry(ensemble: &Ensemble, subtree: &str) {
     let owners = ensemble.active_members().into_iter().map(|owner| {
         let address = ensemble.client_address(owner);
         let mut owning = Client::open_session(address, 4_000).expect("complete the handshake");
-        owning.create(&path(owner), b"", EPHEMERAL_FLAG);
+        owning.create(&path(owner), b"", EPHEMERAL);
         (owner, owning)
     });
     let mut owners: Vec<(ServerId, Client)> = owners.collect();

@@ -12,10 +12,7 @@ use ox_check::{
     Timestamp, Txn, TxnChange, open_acl,
 };
 
-use crate::wire::{JuteReader, JuteWriter, Reply, WatchEvent, op};
-
-/// The error code for an expired session.
-const SESSION_EXPIRED: i32 = -112;
+use crate::wire::{JuteReader, JuteWriter, Reply, SESSION_EXPIRED, WatchEvent, op};
 
 /// The allowed skew between the wall clock and the recorder's clock, in milliseconds. Servers put
 /// wall-clock time into transactions, and the clock may be adjusted during a test.

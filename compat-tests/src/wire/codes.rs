@@ -34,6 +34,16 @@ pub mod op {
     pub const WHO_AM_I: i32 = 107;
     pub const CREATE_SESSION: i32 = -10;
     pub const CLOSE_SESSION: i32 = -11;
+
+    // ClickHouse Keeper's extensions.
+    pub const FILTERED_LIST: i32 = 500;
+    pub const CHECK_NOT_EXISTS: i32 = 501;
+    pub const CREATE_IF_NOT_EXISTS: i32 = 502;
+    pub const REMOVE_RECURSIVE: i32 = 503;
+    pub const CHECK_STAT: i32 = 504;
+    pub const TRY_REMOVE: i32 = 505;
+    pub const LIST_WITH_STATS_AND_DATA: i32 = 506;
+    pub const LIST_RECURSIVE: i32 = 507;
 }
 
 /// The xid of watch events.
@@ -45,8 +55,42 @@ pub const AUTH_XID: i32 = -4;
 /// The xid of setWatches requests.
 pub const SET_WATCHES_XID: i32 = -8;
 
-/// The create flag of a persistent znode.
+// Create modes.
 pub const PERSISTENT: i32 = 0;
-
-/// The create flag of an ephemeral znode.
 pub const EPHEMERAL: i32 = 1;
+pub const SEQUENTIAL: i32 = 2;
+pub const EPHEMERAL_SEQUENTIAL: i32 = 3;
+pub const CONTAINER: i32 = 4;
+pub const PERSISTENT_WITH_TTL: i32 = 5;
+pub const SEQUENTIAL_WITH_TTL: i32 = 6;
+
+// Error codes.
+pub const MARSHALLING_ERROR: i32 = -5;
+pub const UNIMPLEMENTED: i32 = -6;
+pub const BAD_ARGUMENTS: i32 = -8;
+pub const NO_NODE: i32 = -101;
+pub const NO_AUTH: i32 = -102;
+pub const BAD_VERSION: i32 = -103;
+pub const NODE_EXISTS: i32 = -110;
+pub const NOT_EMPTY: i32 = -111;
+pub const SESSION_EXPIRED: i32 = -112;
+pub const SESSION_MOVED: i32 = -118;
+pub const NOT_READ_ONLY: i32 = -119;
+pub const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
+pub const NO_WATCHER: i32 = -121;
+pub const RECONFIG_DISABLED: i32 = -123;
+pub const THROTTLED: i32 = -127;
+
+// Event types.
+pub const NODE_CREATED: i32 = 1;
+pub const NODE_DELETED: i32 = 2;
+pub const NODE_DATA_CHANGED: i32 = 3;
+pub const NODE_CHILDREN_CHANGED: i32 = 4;
+
+// Modes of addWatch.
+pub const PERSISTENT_WATCH: i32 = 0;
+pub const RECURSIVE_WATCH: i32 = 1;
+
+// Permissions.
+pub const READ_PERMISSION: i32 = 1;
+pub const ALL_PERMISSIONS: i32 = 31;

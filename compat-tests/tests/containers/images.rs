@@ -11,12 +11,11 @@ use compat_tests::output::Capture as _;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{self, JuteWriter, op};
+use compat_tests::wire::{self, JuteWriter, NO_AUTH, op};
 use tempfile::TempDir;
 
 const ALLOW_ANONYMOUS_OPTION: &str = "--env=ALLOW_ANONYMOUS_LOGIN=yes";
 const CONFLUENT_PORT_OPTION: &str = "--env=ZOOKEEPER_CLIENT_PORT=2181";
-const NO_AUTH: i32 = -102;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     containers::in_namespaces(test_cases![

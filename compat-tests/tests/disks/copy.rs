@@ -18,9 +18,7 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree;
-use compat_tests::wire::{AclEntry, Client, JuteWriter, OPEN_ACL, op};
-
-const EPHEMERAL_SEQUENTIAL: i32 = 3;
+use compat_tests::wire::{AclEntry, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![

@@ -14,7 +14,8 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
-    AclEntry, Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body,
+    AclEntry, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, create_request_body, op,
+    set_acl_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -224,7 +225,6 @@ fn many_and_large_znodes_round_trip() -> Result<(), SkipReason> {
 }
 
 fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
-    const EPHEMERAL_SEQUENTIAL: i32 = 3;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = server_setup(ServerKind::under_test(), home.path());
     let server = setup.start()?;

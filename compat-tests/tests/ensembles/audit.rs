@@ -11,8 +11,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, OPEN_ACL, create_request_body, new_session_request, op, set_acl_body,
-    set_data_body,
+    CONTAINER, Client, EPHEMERAL, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, SEQUENTIAL,
+    SEQUENTIAL_WITH_TTL, create_request_body, new_session_request, op, set_acl_body, set_data_body,
 };
 
 /// The audit log configuration suggested in ZooKeeper's logback.xml.
@@ -35,13 +35,6 @@ const AUDIT_LOG_FILE: &str = "zookeeper_audit.log";
 
 /// The digest of `super:test`.
 const SUPER_DIGEST: &str = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
-
-/// The flags of a create request.
-const EPHEMERAL_FLAG: i32 = 1;
-const SEQUENTIAL_FLAG: i32 = 2;
-const CONTAINER_FLAG: i32 = 4;
-const TTL_FLAG: i32 = 5;
-const TTL_SEQUENTIAL_FLAG: i32 = 6;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![audit_log_matches_apache]
@@ -127,9 +120,9 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     client.create(base_path, b"", 0);
     for (name, flags) in [
         ("plain", 0),
-        ("mine", EPHEMERAL_FLAG),
-        ("numbered", SEQUENTIAL_FLAG),
-        ("mine-numbered", EPHEMERAL_FLAG | SEQUENTIAL_FLAG),
+        ("mine", EPHEMERAL),
+        ("numbered", SEQUENTIAL),
+        ("mine-numbered", EPHEMERAL | SEQUENTIAL),
     ] {
         client.create(&path(name), b"", flags);
         client.call_expecting_success(
@@ -139,9 +132,12 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     }
     client.call_expecting_success(
         op::CREATE_CONTAINER,
-        &create_request_body(&path("box"), b"", CONTAINER_FLAG),
+        &create_request_body(&path("box"), b"", CONTAINER),
     );
-    for (name, flags) in [("brief", TTL_FLAG), ("brief-numbered", TTL_SEQUENTIAL_FLAG)] {
+    for (name, flags) in [
+        ("brief", PERSISTENT_WITH_TTL),
+        ("brief-numbered", SEQUENTIAL_WITH_TTL),
+    ] {
         client.call_expecting_success(
             op::CREATE_TTL,
             &create_request_body(&path(name), b"", flags).write_long(3_600_000),
@@ -151,7 +147,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     // Failing requests.
     for body in [
         create_request_body(&path("plain"), b"", 0),
-        create_request_body(&path("no/parent"), b"", EPHEMERAL_FLAG),
+        create_request_body(&path("no/parent"), b"", EPHEMERAL),
         create_request_body(&path("wrong//path"), b"", 0),
         create_request_body(&path("two\nlines\tand\rfields"), b"", 0),
         create_request_body("nowhere", b"", 0),
@@ -159,7 +155,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     ] {
         assert_ne!(client.call(op::CREATE, &body).error, 0);
     }
-    let ttl = create_request_body(&path("plain"), b"", TTL_FLAG).write_long(5);
+    let ttl = create_request_body(&path("plain"), b"", PERSISTENT_WITH_TTL).write_long(5);
     assert_ne!(client.call(op::CREATE_TTL, &ttl).error, 0);
 
     let set = |name: &str, version| set_data_body(&path(name), b"x", version);
@@ -203,21 +199,22 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
         .write_raw(
             &part(
                 op::CREATE2,
-                &create_request_body(&path("multi-numbered"), b"", SEQUENTIAL_FLAG),
+                &create_request_body(&path("multi-numbered"), b"", SEQUENTIAL),
             )
             .0,
         )
         .write_raw(
             &part(
                 op::CREATE_CONTAINER,
-                &create_request_body(&path("multi-box"), b"", CONTAINER_FLAG),
+                &create_request_body(&path("multi-box"), b"", CONTAINER),
             )
             .0,
         )
         .write_raw(
             &part(
                 op::CREATE_TTL,
-                &create_request_body(&path("multi-brief"), b"", TTL_FLAG).write_long(3_600_000),
+                &create_request_body(&path("multi-brief"), b"", PERSISTENT_WITH_TTL)
+                    .write_long(3_600_000),
             )
             .0,
         )
@@ -262,7 +259,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
         compat_tests::wire::WAIT_TIMEOUT,
     )
     .expect("complete the handshake");
-    silent.create(&path("silent"), b"", EPHEMERAL_FLAG);
+    silent.create(&path("silent"), b"", EPHEMERAL);
     drop(silent);
     let mut witness = Client::connect(ensemble.client_address(sid));
     wait_for("the session to expire", || {
@@ -278,7 +275,7 @@ fn wait_for_container_and_ttl_deletion(ensemble: &Ensemble) {
     let mut client = Client::connect(ensemble.client_address(leader));
     client.call_expecting_success(
         op::CREATE_CONTAINER,
-        &create_request_body("/box", b"", CONTAINER_FLAG),
+        &create_request_body("/box", b"", CONTAINER),
     );
     client.create("/box/child", b"", 0);
     client.call_expecting_success(
@@ -291,7 +288,7 @@ fn wait_for_container_and_ttl_deletion(ensemble: &Ensemble) {
     });
     client.call_expecting_success(
         op::CREATE_TTL,
-        &create_request_body("/brief", b"", TTL_FLAG).write_long(1),
+        &create_request_body("/brief", b"", PERSISTENT_WITH_TTL).write_long(1),
     );
     wait_for("the TTL node to be reaped", || {
         client.get("/brief").is_none().then_some(())

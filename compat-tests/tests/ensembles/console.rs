@@ -18,7 +18,9 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
+use compat_tests::wire::{
+    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_data_body,
+};
 use rustix::process::Signal;
 
 const CONSOLE_PAGES_DIR: &str = "crates/operations/ox-admin/src/console/page";
@@ -26,9 +28,6 @@ const CONSOLE_DRIVER_DIR: &str = "compat-tests/drivers/console";
 
 /// The digest of `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-
-const EPHEMERAL_FLAG: i32 = 1;
-const SEQUENTIAL_FLAG: i32 = 2;
 
 /// `{"zipped":true}`, compressed with gzip.
 const GZIP_JSON_HEX: &str =
@@ -178,7 +177,7 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
         b"{\"retries\": 12345678901234567890}",
         0,
     );
-    create_znode(&mut client, "/app/owned", b"", EPHEMERAL_FLAG);
+    create_znode(&mut client, "/app/owned", b"", EPHEMERAL);
     create_znode(&mut client, "/live", b"before", 0);
     create_znode(&mut client, "/markup", b"", 0);
     let name = "/markup/<img src=x onerror=alert(1)>";
@@ -194,7 +193,7 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
     create_znode(&mut client, "/gzip", &gzip, 0);
     create_znode(&mut client, "/app/lock", b"", 0);
     for name in ["/app/lock/z-", "/app/lock/a-"] {
-        create_znode(&mut client, name, b"", EPHEMERAL_FLAG | SEQUENTIAL_FLAG);
+        create_znode(&mut client, name, b"", EPHEMERAL | SEQUENTIAL);
     }
     create_znode(&mut client, "/many", b"", 0);
     for number in 0..CHILD_COUNT {
@@ -392,7 +391,7 @@ fn recursive_delete_keeps_to_its_preview() -> Result<(), SkipReason> {
     let mut ann = connect_as(&server, "ann:secret");
     create_znode(&mut ann, "/tree", b"12345", 0);
     create_private_znode(&mut ann, "/tree/private", b"");
-    create_znode(&mut ann, "/tree/private/hidden", b"", EPHEMERAL_FLAG);
+    create_znode(&mut ann, "/tree/private/hidden", b"", EPHEMERAL);
     let preview = |headers| get(&port, headers, "subtree?path=/tree").parse_json();
     let counts = |headers| {
         let preview = preview(headers);

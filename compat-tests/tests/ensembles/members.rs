@@ -15,17 +15,12 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, Connection, JuteWriter, OPEN_ACL, ReceiveResult, WAIT_TIMEOUT, connect_request,
-    create_request_body, new_session_request, op, session_password, set_watches_request_body,
+    Client, Connection, EPHEMERAL, EPHEMERAL_ON_LOCAL_SESSION, JuteWriter, NOT_READ_ONLY, OPEN_ACL,
+    ReceiveResult, WAIT_TIMEOUT, connect_request, create_request_body, new_session_request, op,
+    session_password, set_watches_request_body,
 };
 
 const NOT_SERVING_RESPONSE: &str = "This ZooKeeper instance is not currently serving requests\n";
-
-/// ZooKeeper error codes that the tests expect.
-const NOT_READ_ONLY: i32 = -119;
-const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
-
-const EPHEMERAL_FLAG: i32 = 1;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -380,7 +375,7 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
     let mut ensemble = plan.start()?;
     let mut owner = Client::connect(ensemble.client_address(1));
     owner.create("/node", b"data", 0);
-    owner.create("/mine", b"", EPHEMERAL_FLAG);
+    owner.create("/mine", b"", EPHEMERAL);
     let global = owner.session;
     ensemble.wait_for_same_zxid();
     for sid in [2, 3] {
@@ -420,7 +415,7 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
     wait_for_local_sessions(&ensemble, 1, "1");
     let (data, _) = client.get("/node").expect("the znode exists");
     assert_eq!(data.as_deref(), Some(&b"data"[..]));
-    for flags in [0, EPHEMERAL_FLAG] {
+    for flags in [0, EPHEMERAL] {
         let reply = client.call(op::CREATE, &create_request_body("/new", b"", flags));
         assert_eq!(reply.error, NOT_READ_ONLY);
     }
@@ -526,7 +521,7 @@ fn check_local_sessions(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
 
         let path = format!("/of-{sid}");
         client.create(&path, b"", 0);
-        let reply = client.call(op::CREATE, &create_request_body("/e", b"", EPHEMERAL_FLAG));
+        let reply = client.call(op::CREATE, &create_request_body("/e", b"", EPHEMERAL));
         assert_eq!(reply.error, EPHEMERAL_ON_LOCAL_SESSION, "at server {sid}");
         let other = 1 + sid % 3;
         let refused =
@@ -571,7 +566,7 @@ fn check_local_session_upgrade(plan: &EnsembleBuilder) -> Result<(), SkipReason>
         let session = client.session;
         let mine = format!("/mine-{sid}");
         client.create(&format!("/{sid}"), b"", 0);
-        client.create(&mine, b"", EPHEMERAL_FLAG);
+        client.create(&mine, b"", EPHEMERAL);
         assert_eq!(client.session, session);
         wait_for_local_sessions(&ensemble, sid, "0");
         let other = 1 + sid % 4;
@@ -621,7 +616,7 @@ fn server_255_joins_by_reconfiguration() -> Result<(), SkipReason> {
     for path in ["/as-follower", "/as-leader"] {
         ensemble.wait_until_all_serving();
         let mut owner = Client::connect(ensemble.client_address(3));
-        owner.create(path, b"", EPHEMERAL_FLAG);
+        owner.create(path, b"", EPHEMERAL);
         ensemble.assert_members_consistent();
         let mut reader = Client::connect(ensemble.client_address(1));
         let found = reader.get(path).map(|(_, stat)| stat.ephemeral_owner);

@@ -11,14 +11,11 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::service;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, op};
 
 const FOLLOWER_ID: usize = 1;
 const LEADER_ID: usize = 2;
 const OBSERVER_IDS: [usize; 2] = [3, 4];
-
-/// The create flag for an ephemeral znode.
-const EPHEMERAL_FLAG: i32 = 1;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
@@ -120,7 +117,7 @@ fn check_pings_are_forwarded(ensemble: &Ensemble) {
     let mut clients = OBSERVER_IDS.map(|sid| {
         let client = Client::open_session(ensemble.client_address(sid), 4000);
         let mut client = client.expect("a handshake");
-        client.create(&format!("/alive-{sid}"), b"", EPHEMERAL_FLAG);
+        client.create(&format!("/alive-{sid}"), b"", EPHEMERAL);
         client
     });
     for _ in 0..12 {

@@ -8,10 +8,9 @@ use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
 
 static ZNODE_DATA: [u8; 50_000] = [7; 50_000];
-const EPHEMERAL: i32 = 1;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![

@@ -13,10 +13,8 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, create_request_body, encode_request, op, set_data_body,
+    Client, JuteWriter, THROTTLED, create_request_body, encode_request, op, set_data_body,
 };
-
-const THROTTLED_ERROR_CODE: i32 = -127;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -121,7 +119,7 @@ fn requests_above_the_limit_wait() -> Result<(), SkipReason> {
     assert_eq!(first.receive_reply().expect("receive a reply").error, 0);
     assert_eq!(
         second.receive_reply().expect("receive a reply").error,
-        THROTTLED_ERROR_CODE
+        THROTTLED
     );
     assert_eq!(
         second.call(op::SET_DATA, &set).error,
@@ -168,7 +166,7 @@ fn subtree_rate_limit_is_enforced() -> Result<(), SkipReason> {
         .collect();
     let throttled = responses
         .iter()
-        .filter(|&&error| error == THROTTLED_ERROR_CODE)
+        .filter(|&&error| error == THROTTLED)
         .count();
     assert!((3..=5).contains(&throttled), "{responses:?}");
     assert_eq!(fetch_metric(&server, "throttled_ops"), throttled as f64);

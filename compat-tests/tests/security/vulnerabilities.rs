@@ -16,13 +16,10 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    AUTH_XID, AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, op, set_acl_body,
+    ALL_PERMISSIONS, AUTH_XID, AclEntry, Client, JuteReader, JuteWriter, NO_AUTH, OPEN_ACL,
+    READ_PERMISSION, RECURSIVE_WATCH, op, set_acl_body,
 };
 use tempfile::TempDir;
-
-const NO_AUTH: i32 = -102;
-const READ_PERMISSION: i32 = 1;
-const ALL_PERMISSIONS: i32 = 31;
 
 /// An ACL that grants all permissions to the caller's identities only.
 const CREATOR_ONLY_ACL: &[AclEntry<'_>] = &[(ALL_PERMISSIONS, "auth", "")];
@@ -148,7 +145,6 @@ fn cve_2024_51504_forwarded_header_is_ignored() -> Result<(), SkipReason> {
 }
 
 fn cve_2024_23944_watches_require_read_permission() -> Result<(), SkipReason> {
-    const RECURSIVE_WATCH_MODE: i32 = 1;
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
     create_znode(&mut owner, "/closed-later", OPEN_ACL);
@@ -157,7 +153,7 @@ fn cve_2024_23944_watches_require_read_permission() -> Result<(), SkipReason> {
         op::ADD_WATCH,
         &JuteWriter::new()
             .write_string("/")
-            .write_int(RECURSIVE_WATCH_MODE),
+            .write_int(RECURSIVE_WATCH),
     );
     let no_others = (0..4).fold(JuteWriter::new().write_long(0), |fields, _| {
         fields.write_strings(&[])

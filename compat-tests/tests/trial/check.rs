@@ -10,12 +10,11 @@ use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{ANN_DIGEST, Client, create_request_body, op};
+use compat_tests::wire::{ANN_DIGEST, Client, PERSISTENT_WITH_TTL, create_request_body, op};
 
 use super::{create_with_acl, run, setup, temporary_dir, write_file};
 
 fn create_ttl_node(client: &mut Client, path: &str) {
-    const PERSISTENT_WITH_TTL: i32 = 5;
     let body = create_request_body(path, b"", PERSISTENT_WITH_TTL).write_long(3_600_000);
     client.call_expecting_success(op::CREATE_TTL, &body);
 }

@@ -11,7 +11,7 @@ use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL, JuteWriter, op, set_data_body};
 use compat_tests::{http, tree, txnlog};
 
 use super::{run, temporary_dir};
@@ -255,7 +255,6 @@ pub(super) fn differing_trees_are_migrated_all_at_once() -> Result<(), SkipReaso
 }
 
 pub(super) fn differing_trees_are_not_reported_for_a_busy_ensemble() -> Result<(), SkipReason> {
-    const EPHEMERAL_SEQUENTIAL: i32 = 3;
     let home = temporary_dir();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::reference(); 2])
         .with_config("preAllocSize", "64")

@@ -4,18 +4,12 @@ use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{ClientPorts, EnsembleBuilder};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, create_request_body, op, set_data_body};
+use compat_tests::wire::{
+    BAD_ARGUMENTS, CONTAINER, Client, JuteReader, JuteWriter, MARSHALLING_ERROR,
+    PERSISTENT_WITH_TTL, RECONFIG_DISABLED, UNIMPLEMENTED, create_request_body, op, set_data_body,
+};
 
 use super::{run, temporary_dir};
-
-const CONTAINER: i32 = 4;
-const WITH_TTL: i32 = 5;
-const CREATE_IF_NOT_EXISTS: i32 = 502;
-
-const MARSHALLING_ERROR: i32 = -5;
-const UNIMPLEMENTED: i32 = -6;
-const BAD_ARGUMENTS: i32 = -8;
-const RECONFIG_DISABLED: i32 = -123;
 
 /// Returns the requests that 3.4 lacks, each with its error under that leader and under later ones.
 fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
@@ -24,7 +18,7 @@ fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
         let header = JuteWriter::new().write_multi_header(opcode);
         header.write_raw(&body.into_frame()[4..]).write_multi_end()
     };
-    let ttl = || create("/ttl", WITH_TTL).write_long(60_000);
+    let ttl = || create("/ttl", PERSISTENT_WITH_TTL).write_long(60_000);
     let read = JuteWriter::new().write_string("/").write_bool(false);
     let reconfig = JuteWriter::new().write_buffer(None).write_string("1");
     let reconfig = reconfig.write_buffer(None).write_long(-1);
@@ -62,7 +56,7 @@ fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
             [UNIMPLEMENTED; 2],
         ),
         (
-            CREATE_IF_NOT_EXISTS,
+            op::CREATE_IF_NOT_EXISTS,
             create("/keeper-op", 0),
             [UNIMPLEMENTED; 2],
         ),

@@ -7,13 +7,11 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, SEQUENTIAL, create_request_body, op};
 use compat_tests::{tree, txnlog};
 
 use super::{run, setup, temporary_dir};
 
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 const TRUST_EMPTY: &str = "snapshot.trust.empty";
 
 pub(super) fn old_directories_migrate_and_roll_back() -> Result<(), SkipReason> {

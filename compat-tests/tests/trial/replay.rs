@@ -9,12 +9,11 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{
+    ANN_DIGEST, Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op,
+};
 
 use super::{create_with_acl, run, setup, temporary_dir, write_file};
-
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 
 pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipReason> {
     let home = temporary_dir();

@@ -15,14 +15,12 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::txnlog;
-use compat_tests::wire::{ANN_DIGEST, AUTH_XID, Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{ANN_DIGEST, AUTH_XID, Client, JuteWriter, SEQUENTIAL, op, set_data_body};
 use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
-
-const SEQUENTIAL: i32 = 2;
 
 pub(super) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![

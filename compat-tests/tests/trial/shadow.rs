@@ -17,7 +17,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, JuteWriter, SEQUENTIAL, op};
 use ox_launch::Process;
 use rustix::process::Signal;
 
@@ -25,8 +25,6 @@ use super::{command, command_with_mount, run, setup, temporary_dir};
 use mock_leader::{
     DIFF, MockLeader, NEW_LEADER, SNAP, send_packet, skip_packet, start_synchronization,
 };
-
-const SEQUENTIAL: i32 = 2;
 
 /// A running shadow, which is killed when it is dropped.
 struct Shadow {

@@ -8,14 +8,11 @@ use compat_tests::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keyta
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{self, JuteReader, JuteWriter, op};
+use compat_tests::wire::{self, ALL_PERMISSIONS, JuteReader, JuteWriter, NO_AUTH, op};
 
 use super::faults;
 use super::run::ScenarioRun;
 use super::servers::with_client;
-
-const NO_AUTH: i32 = -102;
-const ALL_PERMISSIONS: i32 = 31;
 
 /// Runs HBase with Kerberos, because HBase sets ACLs only if it uses Kerberos itself.
 pub(crate) fn run_hbase_with_kerberos(run: &mut ScenarioRun) -> Result<(), SkipReason> {

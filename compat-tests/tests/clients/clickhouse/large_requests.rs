@@ -9,12 +9,11 @@ use std::time::Duration;
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{JuteWriter, create_request_body, op};
+use compat_tests::wire::{BAD_ARGUMENTS, JuteWriter, create_request_body, op};
 
 use super::handshakes::{ExtendedClient, get_data};
 use super::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, XID_64};
 
-const BAD_ARGUMENTS: i32 = -8;
 const MULTI_HEADER_BYTES: usize = 9;
 
 fn start_server(home: &Path, max_read_bytes: usize) -> Result<Server, SkipReason> {

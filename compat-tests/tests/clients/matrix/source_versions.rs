@@ -6,9 +6,7 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_8_0, V3_8
 use compat_tests::output::Capture as _;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
-
-const NO_WATCHER: i32 = -121;
+use compat_tests::wire::{Client, JuteWriter, NO_WATCHER, op};
 
 /// Returns observations, each with a phrase of the warning that announces a change in it.
 fn observe(server: &Server, has_persistent_watches: bool) -> [(&'static str, bool); 6] {

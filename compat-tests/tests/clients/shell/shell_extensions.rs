@@ -13,7 +13,7 @@ use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::state::read_session_dump;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
 use ox_launch::wait_for;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -21,7 +21,6 @@ use tempfile::TempDir;
 
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 const SESSION_TIMEOUT_MS: i32 = 300_000;
-const EPHEMERAL: i32 = 1;
 const LOGIN: &str = "addauth digest bob:secret\n";
 
 struct Fixture {

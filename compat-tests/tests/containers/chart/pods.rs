@@ -9,14 +9,12 @@ use compat_tests::containers::{Container, DROP_IN_IMAGE, engine, volume_option, 
 use compat_tests::output::Capture as _;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{self, op};
+use compat_tests::wire::{self, NO_AUTH, op};
 use serde_json::{Value, json};
 
 use super::rendered_manifests::values_with_all_features;
 use super::stateful_set::StatefulSet;
 use super::writers::PodWriters;
-
-const NO_AUTH: i32 = -102;
 
 fn values_with_replicas(count: usize) -> Value {
     json!({"replicaCount": count, "fourlwCommandsWhitelist": "conf"})

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::wire::{Connection, JuteReader, JuteWriter, OPEN_ACL, ReceiveResult, op};
+use compat_tests::wire::{
+    Connection, JuteReader, JuteWriter, NO_NODE, OPEN_ACL, ReceiveResult, op,
+};
 use ox_jute::Jute;
 use ox_proto::{Stat, path};
-
-const NO_NODE: i32 = -101;
 
 /// The response to every four-letter word.
 const STATUS: &str =

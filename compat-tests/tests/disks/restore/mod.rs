@@ -28,7 +28,7 @@ use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, connect_request, op, set_data_body};
+use compat_tests::wire::{Client, JuteWriter, SEQUENTIAL, connect_request, op, set_data_body};
 use rand::RngExt;
 
 use model::StateModel;
@@ -304,7 +304,6 @@ fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
 /// Checks that a partly consumed queue protected by a digest ACL can be restored and imported after
 /// it is deleted.
 fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
-    const SEQUENTIAL_FLAG: i32 = 2;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let file = |name: &str| home.path().join(name).display().to_string();
     let setup = ServerSetup::new(ServerKind::under_test(), home.path());
@@ -326,7 +325,7 @@ fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
         }
     };
     let mut paths: Vec<_> = (0..6)
-        .map(|_| client.create("/q/n-", b"", SEQUENTIAL_FLAG))
+        .map(|_| client.create("/q/n-", b"", SEQUENTIAL))
         .collect();
     delete(&mut client, &paths[..4]);
     let then = format!("{:#x}", server.last_zxid());
@@ -350,7 +349,7 @@ fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
         let done = expect_success(&command);
         assert!(done.contains("/q sequence counter from 2 to 6"), "{done}");
         assert!(expect_success(&command).contains("No changes are needed"));
-        let next = client.create("/q/n-", b"", SEQUENTIAL_FLAG);
+        let next = client.create("/q/n-", b"", SEQUENTIAL);
         assert_eq!(next, "/q/n-0000000006");
         delete(&mut client, &[next]);
     }

@@ -10,7 +10,7 @@ use compat_tests::programs::{
 };
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, OPEN_ACL, op};
+use compat_tests::wire::{Client, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, op};
 use compat_tests::{cache, jvm};
 
 /// No session times out during a test, on the server or in the client.
@@ -67,7 +67,6 @@ fn restore(ensemble: &mut Ensemble, backup: &str, ending: &[ServerId]) {
 }
 
 pub(super) fn running_clients_expire_after_restore() -> Result<(), SkipReason> {
-    const PERSISTENT_WITH_TTL: i32 = 5;
     let commands = lock_holder_commands()?;
     let (mut ensemble, mut client) = start_ensemble(ServerKind::under_test())?;
     client.create("/sessions", b"", 0);

@@ -8,15 +8,13 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wa
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
 use compat_tests::http::{get, loopback_address};
 
 const RECORDED_RESPONSES_JSON: &str = include_str!("../../../fixtures/admin-server.json");
-
-const EPHEMERAL_FLAG: i32 = 1;
 
 /// Compares the field names and types of two JSON values, and appends the differences to
 /// `differences`. Object keys that are numbers or znode paths are not compared, because they are
@@ -99,7 +97,7 @@ pub(crate) fn member_responses_match_apache() -> Result<(), SkipReason> {
         let path = format!("/of-{sid}");
         assert_eq!(
             client
-                .call(op::CREATE, &create_request_body(&path, b"", EPHEMERAL_FLAG))
+                .call(op::CREATE, &create_request_body(&path, b"", EPHEMERAL))
                 .error,
             0
         );
@@ -183,7 +181,7 @@ fn compare_with_recorded_responses(state: &str, port: u16) -> usize {
 pub(crate) fn standalone_responses_match_apache() -> Result<(), SkipReason> {
     let (_home, server, port) = super::start_standalone()?;
     let mut client = Client::connect(server.address());
-    client.create("/a", b"", EPHEMERAL_FLAG);
+    client.create("/a", b"", EPHEMERAL);
     let watching = JuteWriter::new().write_string("/a").write_bool(true);
     client.call_expecting_success(op::EXISTS, &watching);
     let compared_values = compare_with_recorded_responses("standalone", port.number());

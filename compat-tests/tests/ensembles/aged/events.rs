@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use compat_tests::ensemble::ServerId;
-use compat_tests::wire::{JuteWriter, create_request_body, op};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, create_request_body, op};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -18,8 +18,6 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 /// How long the other members may take to replace a leader. They cannot if they lack a quorum.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
-
-const EPHEMERAL: i32 = 1;
 
 /// With long names, a small number of ephemerals makes a closeSession exceed `jute.maxbuffer`.
 const EPHEMERAL_NAME_BYTES: usize = 2000;

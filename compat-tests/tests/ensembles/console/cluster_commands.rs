@@ -18,10 +18,10 @@ use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{ANN_DIGEST, Client, JuteWriter, WAIT_TIMEOUT, create_request_body, op};
+use compat_tests::wire::{
+    ANN_DIGEST, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, WAIT_TIMEOUT, create_request_body, op,
+};
 use serde_json::{Value, json};
-
-const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
 
 /// Starts an ensemble in which each member has a console and an audit log.
 pub(super) fn start_ensemble(
@@ -115,8 +115,8 @@ pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
     let [mut holder, mut waiter] = [2, 3].map(|sid| connect(ensemble.client_address(sid)));
     holder.create("/lock", b"", 0);
     // By name, the holder would be last.
-    holder.create("/lock/z\u{202e}-", b"", EPHEMERAL_SEQUENTIAL_FLAGS);
-    waiter.create("/lock/a-", b"", EPHEMERAL_SEQUENTIAL_FLAGS);
+    holder.create("/lock/z\u{202e}-", b"", EPHEMERAL_SEQUENTIAL);
+    waiter.create("/lock/a-", b"", EPHEMERAL_SEQUENTIAL);
     let watch = JuteWriter::new().write_string("/lock").write_bool(true);
     waiter.call_expecting_success(op::GET_CHILDREN, &watch);
     let (holder_id, holder_address) = describe_client(&mut holder);

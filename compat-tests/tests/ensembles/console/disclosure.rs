@@ -10,10 +10,10 @@ use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{ANN_DIGEST, JuteWriter, op};
+use compat_tests::wire::{ANN_DIGEST, EPHEMERAL, JuteWriter, op};
 use serde_json::{Value, json};
 
-use super::{AUTHENTICATED_HEADERS, EPHEMERAL_FLAG, HOST_HEADER, get};
+use super::{AUTHENTICATED_HEADERS, HOST_HEADER, get};
 
 const SUPER_DIGEST_KEY: &str = "DigestAuthenticationProvider.superDigest";
 
@@ -188,7 +188,7 @@ pub(crate) fn only_superusers_see_sessions() -> Result<(), SkipReason> {
         .start()?;
     let mut client = connect(server.address());
     client.create("/watched", b"", 0);
-    client.create("/lock", b"", EPHEMERAL_FLAG);
+    client.create("/lock", b"", EPHEMERAL);
     let watch = JuteWriter::new().write_string("/watched").write_bool(true);
     client.call_expecting_success(op::GET_DATA, &watch);
     let (id, address) = describe_client(&mut client);

@@ -5,10 +5,8 @@ use std::thread;
 use compat_tests::cluster_command::{cluster, column, config_path, connect, wait_for_run};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
+use compat_tests::wire::{EPHEMERAL, EPHEMERAL_SEQUENTIAL};
 use serde_json::{Value, json};
-
-const EPHEMERAL: i32 = 1;
-const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
 pub(super) fn top_counts_short_sessions_and_bytes() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");

@@ -10,11 +10,9 @@ use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
+    Client, EPHEMERAL, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
 };
 use serde_json::{Value, json};
-
-const EPHEMERAL: i32 = 1;
 
 pub(super) fn read(path: &str, watch: bool) -> JuteWriter {
     JuteWriter::new().write_string(path).write_bool(watch)

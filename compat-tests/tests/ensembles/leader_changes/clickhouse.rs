@@ -6,32 +6,20 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
+use compat_tests::wire::{
+    BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_NODE, NODE_EXISTS, NOT_EMPTY, Reply,
+    UNIMPLEMENTED, create_request_body, op,
+};
 use compat_tests::{tree, txnlog};
 
 use super::cluster::Cluster;
 use super::relay::Direction;
-use super::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body, set_body};
+use super::session::{Session, parse_stat, path_body, set_body};
 
 const ENABLED: [(&str, &str); 1] = [("clickhouse.extensions", "true")];
 
-const FILTERED_LIST: i32 = 500;
-const CHECK_NOT_EXISTS: i32 = 501;
-const CREATE_IF_NOT_EXISTS: i32 = 502;
-const REMOVE_RECURSIVE: i32 = 503;
-const CHECK_STAT: i32 = 504;
-const TRY_REMOVE: i32 = 505;
-const LIST_WITH_STATS_AND_DATA: i32 = 506;
-const LIST_RECURSIVE: i32 = 507;
-
 const ALL_FLAGS: [u8; 2] = [0xff, 0xf2];
 const FLAGS_WITHOUT_WRITES: [u8; 2] = [0xc5, 0xb2];
-
-const UNIMPLEMENTED: i32 = -6;
-const NO_NODE: i32 = -101;
-const BAD_VERSION: i32 = -103;
-const NODE_EXISTS: i32 = -110;
-const NOT_EMPTY: i32 = -111;
 
 type Operation = (i32, JuteWriter);
 
@@ -58,13 +46,13 @@ fn with_int(opcode: i32, path: &str, value: i32) -> Operation {
 
 fn create_if_absent(path: &str, flags: i32) -> Operation {
     let body = create_request_body(path, path.as_bytes(), flags);
-    (CREATE_IF_NOT_EXISTS, body)
+    (op::CREATE_IF_NOT_EXISTS, body)
 }
 
 /// Returns a stat check in which only the number of children is set.
 fn check_child_count(path: &str, count: i32) -> Operation {
     let body = path_body(path).write_int(-1).write_raw(&[0xff; 56]);
-    (CHECK_STAT, body.write_int(count).write_long(-1))
+    (op::CHECK_STAT, body.write_int(count).write_long(-1))
 }
 
 fn part(out: JuteWriter, opcode: i32, error: i32) -> JuteWriter {
@@ -125,27 +113,27 @@ pub(crate) fn clickhouse_operations_leave_a_directory_that_apache_opens() -> Res
 fn check_single_writes(session: &mut Session, root: &str) {
     let [dir, leaf] = ["dir", "dir/leaf"].map(|name| format!("{root}/{name}"));
     let steps = [
-        (with_int(CHECK_NOT_EXISTS, &leaf, -1), 0),
+        (with_int(op::CHECK_NOT_EXISTS, &leaf, -1), 0),
         (create_if_absent(&leaf, 0), NO_NODE),
         (create_if_absent(&dir, 0), 0),
-        (create_if_absent(&leaf, EPHEMERAL_FLAG), 0),
+        (create_if_absent(&leaf, EPHEMERAL), 0),
         (create_if_absent(&leaf, 0), 0),
-        (with_int(CHECK_NOT_EXISTS, &leaf, -1), NODE_EXISTS),
-        (with_int(CHECK_NOT_EXISTS, &leaf, 7), 0),
+        (with_int(op::CHECK_NOT_EXISTS, &leaf, -1), NODE_EXISTS),
+        (with_int(op::CHECK_NOT_EXISTS, &leaf, 7), 0),
         (check_child_count(&dir, 1), 0),
         (check_child_count(&dir, 0), BAD_VERSION),
-        (with_int(TRY_REMOVE, &dir, -1), 0),
-        (with_int(TRY_REMOVE, &leaf, 7), 0),
-        (with_int(REMOVE_RECURSIVE, &dir, 1), NOT_EMPTY),
+        (with_int(op::TRY_REMOVE, &dir, -1), 0),
+        (with_int(op::TRY_REMOVE, &leaf, 7), 0),
+        (with_int(op::REMOVE_RECURSIVE, &dir, 1), NOT_EMPTY),
         (with_int(op::CHECK, &leaf, 0), 0),
-        (with_int(REMOVE_RECURSIVE, &dir, 2), 0),
+        (with_int(op::REMOVE_RECURSIVE, &dir, 2), 0),
         (check_child_count(&dir, 0), NO_NODE),
-        (with_int(REMOVE_RECURSIVE, &dir, 0), 0),
+        (with_int(op::REMOVE_RECURSIVE, &dir, 0), 0),
     ];
     for (index, (operation, error)) in steps.iter().enumerate() {
         let reply = exchange(session, operation);
         let body = match (operation.0, error) {
-            (CREATE_IF_NOT_EXISTS, 0) => path_body(&JuteReader(&operation.1.0).read_string()).0,
+            (op::CREATE_IF_NOT_EXISTS, 0) => path_body(&JuteReader(&operation.1.0).read_string()).0,
             _ => Vec::new(),
         };
         assert_eq!((reply.error, reply.body), (*error, body), "step {index}");
@@ -154,7 +142,7 @@ fn check_single_writes(session: &mut Session, root: &str) {
     // Each removal waits in the connection until the requests before it are answered.
     let round = [
         create_if_absent(&dir, 0),
-        with_int(REMOVE_RECURSIVE, &dir, 1),
+        with_int(op::REMOVE_RECURSIVE, &dir, 1),
     ];
     for (opcode, body) in round.iter().cycle().take(6) {
         session.send(*opcode, body);
@@ -170,12 +158,12 @@ fn check_multi(session: &mut Session, root: &str) {
     let mut operations = vec![
         create_if_absent(&a, 0),
         create_if_absent(&b, 0),
-        with_int(REMOVE_RECURSIVE, &a, -1),
-        with_int(CHECK_NOT_EXISTS, &a, -1),
+        with_int(op::REMOVE_RECURSIVE, &a, -1),
+        with_int(op::CHECK_NOT_EXISTS, &a, -1),
         (op::CREATE, create_request_body(&a, b"again", 0)),
         create_if_absent(&b, 0),
-        create_if_absent(&e, EPHEMERAL_FLAG),
-        with_int(TRY_REMOVE, &a, -1),
+        create_if_absent(&e, EPHEMERAL),
+        with_int(op::TRY_REMOVE, &a, -1),
         check_child_count(root, 3),
     ];
     let failed = exchange(session, &batch(op::MULTI, &operations));
@@ -188,7 +176,7 @@ fn check_multi(session: &mut Session, root: &str) {
     let mut expected = JuteWriter::new();
     for (opcode, body) in &operations {
         expected = part(expected, *opcode, 0);
-        if [op::CREATE, CREATE_IF_NOT_EXISTS].contains(opcode) {
+        if [op::CREATE, op::CREATE_IF_NOT_EXISTS].contains(opcode) {
             expected = expected.write_string(&JuteReader(&body.0).read_string());
         }
     }
@@ -199,7 +187,7 @@ fn check_reads(session: &mut Session, root: &str) {
     let [a, b, e] = ["a", "a/b", "e"].map(|name| format!("{root}/{name}"));
     let root_stat = session.call(op::EXISTS, &read_body(root)).body;
     let a_stat = session.call(op::EXISTS, &read_body(&a)).body;
-    let ephemerals = (FILTERED_LIST, read_body(root).write_raw(&[2]));
+    let ephemerals = (op::FILTERED_LIST, read_body(root).write_raw(&[2]));
     let names = |name| {
         JuteWriter::new()
             .write_strings(&[name])
@@ -211,15 +199,15 @@ fn check_reads(session: &mut Session, root: &str) {
     let reads = [
         ephemerals,
         (op::GET_DATA, read_body("/missing")),
-        (LIST_WITH_STATS_AND_DATA, persistent),
-        with_int(LIST_RECURSIVE, &a, 10),
+        (op::LIST_WITH_STATS_AND_DATA, persistent),
+        with_int(op::LIST_RECURSIVE, &a, 10),
         (op::EXISTS, path_body(&format!("{e}2")).write_bool(true)),
     ];
     let mut expected = part(JuteWriter::new(), op::GET_CHILDREN2, 0).write_raw(&names("e").0);
     expected = part(expected, op::GET_DATA, NO_NODE);
-    expected = part(expected, LIST_WITH_STATS_AND_DATA, 0).write_raw(&names("a").0);
+    expected = part(expected, op::LIST_WITH_STATS_AND_DATA, 0).write_raw(&names("a").0);
     expected = (expected.write_int(1).write_raw(&a_stat)).write_strings(&["again"]);
-    expected = part(expected, LIST_RECURSIVE, 0).write_strings(&[&b]);
+    expected = part(expected, op::LIST_RECURSIVE, 0).write_strings(&[&b]);
     expected = part(expected, op::EXISTS, NO_NODE);
     let reply = exchange(session, &batch(op::MULTI_READ, &reads));
     assert_eq!((reply.error, reply.body), (0, terminate(expected).0));
@@ -234,10 +222,10 @@ fn send_rounds(session: &mut Session, rounds: std::ops::Range<i32>) {
     for round in rounds {
         let path = format!("/counter/{round}");
         let operations = [
-            with_int(CHECK_NOT_EXISTS, &path, -1),
+            with_int(op::CHECK_NOT_EXISTS, &path, -1),
             create_if_absent(&path, 0),
             create_if_absent("/counter", 0),
-            with_int(TRY_REMOVE, "/missing", -1),
+            with_int(op::TRY_REMOVE, "/missing", -1),
             (op::SET_DATA, set_body("/counter")),
         ];
         session.send(op::MULTI, &batch(op::MULTI, &operations).1);
@@ -259,7 +247,7 @@ pub(crate) fn clickhouse_writes_complete_once_across_kill() -> Result<(), SkipRe
     // A repetition of this multi would fail its check.
     let removal = [
         check_child_count("/tree", 1),
-        with_int(REMOVE_RECURSIVE, "/tree", 3),
+        with_int(op::REMOVE_RECURSIVE, "/tree", 3),
     ];
     session.send(op::MULTI, &batch(op::MULTI, &removal).1);
     send_rounds(&mut session, 0..5);
@@ -272,14 +260,18 @@ pub(crate) fn clickhouse_writes_complete_once_across_kill() -> Result<(), SkipRe
     cluster.ensemble.kill(leader);
     send_rounds(&mut session, 10..15);
 
-    let expected = part(part(JuteWriter::new(), CHECK_STAT, 0), REMOVE_RECURSIVE, 0);
+    let expected = part(
+        part(JuteWriter::new(), op::CHECK_STAT, 0),
+        op::REMOVE_RECURSIVE,
+        0,
+    );
     assert_eq!(session.receive().body, terminate(expected).0);
     for round in 0..15 {
-        let mut expected = part(JuteWriter::new(), CHECK_NOT_EXISTS, 0);
+        let mut expected = part(JuteWriter::new(), op::CHECK_NOT_EXISTS, 0);
         for path in [&format!("/counter/{round}"), "/counter"] {
-            expected = part(expected, CREATE_IF_NOT_EXISTS, 0).write_string(path);
+            expected = part(expected, op::CREATE_IF_NOT_EXISTS, 0).write_string(path);
         }
-        expected = part(part(expected, TRY_REMOVE, 0), op::SET_DATA, 0);
+        expected = part(part(expected, op::TRY_REMOVE, 0), op::SET_DATA, 0);
         let reply = session.receive();
         let stat = reply.body.strip_prefix(&expected.0[..]);
         let stat = stat.unwrap_or_else(|| panic!("round {round}: {reply:?}"));
@@ -312,7 +304,7 @@ pub(crate) fn leader_without_extensions(kind: ServerKind) -> Result<(), SkipReas
 
     // The removal is resent to the next leader, which is the member with the highest ID.
     cluster.relay(FOLLOWER, CAPABLE).block(Direction::ToLeader);
-    let removal = batch(op::MULTI, &[with_int(REMOVE_RECURSIVE, "/a", 10)]);
+    let removal = batch(op::MULTI, &[with_int(op::REMOVE_RECURSIVE, "/a", 10)]);
     session.send(removal.0, &removal.1);
     cluster.ensemble.kill(CAPABLE);
     cluster.relay(FOLLOWER, CAPABLE).unblock();
@@ -327,7 +319,7 @@ pub(crate) fn leader_without_extensions(kind: ServerKind) -> Result<(), SkipReas
     let ordinary = batch(op::MULTI, &[(op::SET_DATA, set_body("/a/b"))]);
     let reply = exchange(&mut session, &ordinary);
     assert_eq!(JuteReader(&reply.body).read_int(), op::SET_DATA);
-    let reply = exchange(&mut session, &with_int(LIST_RECURSIVE, "/a", 10));
+    let reply = exchange(&mut session, &with_int(op::LIST_RECURSIVE, "/a", 10));
     assert_eq!(JuteReader(&reply.body).read_strings(), ["/a/b"]);
 
     cluster.ensemble.kill(INCAPABLE);

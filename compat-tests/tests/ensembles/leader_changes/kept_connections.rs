@@ -4,19 +4,16 @@ use std::net::TcpStream;
 
 use compat_tests::ensemble::{ServerId, wait_for};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{
+    Client, EPHEMERAL, JuteWriter, NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED,
+    NODE_DELETED, RECURSIVE_WATCH, op,
+};
 use rustix::process::Signal;
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::relay::Direction;
-use super::session::{EPHEMERAL_FLAG, LONG_TIMEOUT_MS, Session, parse_stat, path_body, set_body};
+use super::session::{LONG_TIMEOUT_MS, Session, parse_stat, path_body, set_body};
 use super::writer::PipelinedWriter;
-
-/// The watch event types.
-const CREATED: i32 = 1;
-const DELETED: i32 = 2;
-const DATA_CHANGED: i32 = 3;
-const CHILDREN_CHANGED: i32 = 4;
 
 pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&[])?;
@@ -47,12 +44,12 @@ pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), Sk
         let events = session.client.events.iter();
         let events: Vec<_> = events.map(|it| (it.kind, it.path.as_str())).collect();
         let expected = [
-            (DATA_CHANGED, "/changed"),
-            (DELETED, "/deleted"),
-            (CREATED, "/created"),
-            (CHILDREN_CHANGED, "/parent"),
-            (CREATED, "/subtree/child"),
-            (DATA_CHANGED, "/subtree/child"),
+            (NODE_DATA_CHANGED, "/changed"),
+            (NODE_DELETED, "/deleted"),
+            (NODE_CREATED, "/created"),
+            (NODE_CHILDREN_CHANGED, "/parent"),
+            (NODE_CREATED, "/subtree/child"),
+            (NODE_DATA_CHANGED, "/subtree/child"),
         ];
         assert_eq!(events, expected, "events from server {sid}");
         session.assert_counted_as_kept();
@@ -74,17 +71,16 @@ fn create_protected_ephemeral(session: &mut Session, sid: ServerId) {
     let create = path_body(&format!("/private-{sid}"))
         .write_buffer(None)
         .write_acl(&[(31, "auth", "")])
-        .write_int(EPHEMERAL_FLAG);
+        .write_int(EPHEMERAL);
     session.call(op::CREATE, &create);
 }
 
 fn add_watches(session: &mut Session) {
-    const PERSISTENT_RECURSIVE: i32 = 1;
     let watch = |path| path_body(path).write_bool(true);
     session.call(op::GET_DATA, &watch("/changed"));
     session.call(op::GET_DATA, &watch("/deleted"));
     session.call(op::GET_CHILDREN, &watch("/parent"));
-    let recursive = path_body("/subtree").write_int(PERSISTENT_RECURSIVE);
+    let recursive = path_body("/subtree").write_int(RECURSIVE_WATCH);
     session.call(op::ADD_WATCH, &recursive);
     session.send(op::EXISTS, &watch("/created"));
     session.receive();
@@ -97,7 +93,7 @@ pub(crate) fn pings_renew_session_under_next_leader() -> Result<(), SkipReason> 
     let mut observer = Session::open(&cluster, followers[0]);
     let mut sessions = followers.map(|sid| Session::with_timeout(&cluster, sid, 5000));
     let mut idle = Session::with_timeout(&cluster, leader, 6000);
-    idle.create("/idle", EPHEMERAL_FLAG);
+    idle.create("/idle", EPHEMERAL);
     assert!(cluster.roles().0 == leader, "an extra election");
     cluster.ensemble.kill(leader);
     wait_for("the idle session to expire", || {
@@ -107,7 +103,7 @@ pub(crate) fn pings_renew_session_under_next_leader() -> Result<(), SkipReason> 
         (observer.sync_and_stat("/idle").is_none()).then_some(())
     });
     for (session, sid) in sessions.iter_mut().zip(followers) {
-        session.create(&format!("/alive-{sid}"), EPHEMERAL_FLAG);
+        session.create(&format!("/alive-{sid}"), EPHEMERAL);
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId, wait_for};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, op};
+use compat_tests::wire::{Client, SESSION_MOVED, op};
 use ox_check::TxnChange;
 
 use super::cluster::Cluster;
@@ -25,7 +25,6 @@ const FIRST_LEADER: ServerId = 3;
 
 /// The session ID in the no-op of a transfer.
 const NO_SESSION: i64 = 0;
-const SESSION_MOVED: i32 = -118;
 
 pub(crate) fn mixed_ensemble_with_apache() -> Result<(), SkipReason> {
     let ours = ServerKind::Oxkeeper;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::{MemberRole, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{JuteWriter, op};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, op};
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::relay::Direction;
-use super::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body};
+use super::session::{Session, parse_stat, path_body};
 
 /// Starts member 1 under a leader that permits no relayed session reports, so that blocking their
 /// connection cuts it off from every quorum.
@@ -32,7 +32,7 @@ pub(crate) fn partitioned_member_disconnects_before_expiry() -> Result<(), SkipR
     let (leader, follower) = (cluster.roles().0, 1);
     let mut rival = Session::open(&cluster, leader);
     let mut holder = Session::with_timeout(&cluster, follower, 5000);
-    holder.create("/lock", EPHEMERAL_FLAG);
+    holder.create("/lock", EPHEMERAL);
     let relay = cluster.relay(follower, leader);
     relay.block(Direction::ToLeader);
     relay.block(Direction::ToLearner);

@@ -6,12 +6,13 @@ use std::io::ErrorKind;
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId, wait_for};
 use compat_tests::http;
 use compat_tests::server::ServerKind;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, Stat, create_request_body, op};
+use compat_tests::wire::{
+    Client, JuteReader, JuteWriter, NO_NODE, Reply, Stat, create_request_body, op,
+};
 
 use super::cluster::Cluster;
 
 pub(crate) const LONG_TIMEOUT_MS: i32 = 120_000;
-pub(crate) const EPHEMERAL_FLAG: i32 = 1;
 
 const KEPT_METRIC: &str = "zk_ext_leader_change_kept_connections_total";
 const CLOSED_METRIC: &str = "zk_ext_leader_change_closed_connections_total";
@@ -97,7 +98,6 @@ impl Session {
     /// Returns the latest stat of a znode, if it exists.
     #[track_caller]
     pub(crate) fn sync_and_stat(&mut self, path: &str) -> Option<Stat> {
-        const NO_NODE: i32 = -101;
         self.call(op::SYNC, &path_body(path));
         self.send(op::EXISTS, &path_body(path).write_bool(false));
         let reply = self.receive();

@@ -6,11 +6,11 @@ use std::time::Duration;
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, PING_XID, op};
+use compat_tests::wire::{Client, EPHEMERAL, PING_XID, op};
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::hung_disk::hang_disk;
-use super::session::{EPHEMERAL_FLAG, Session, path_body};
+use super::session::{Session, path_body};
 
 fn watch_recursively(session: &mut Session, path: &str) {
     session.call(op::ADD_WATCH, &path_body(path).write_int(1));
@@ -25,7 +25,7 @@ pub(crate) fn pings_count_behind_events_and_a_silent_watcher_stays_connected()
     rival.create("/ticks", 0);
     let long_path = rival.create(&format!("/{}", "x".repeat(200_000)), 0);
     let mut behind = Session::with_timeout(&cluster, follower, 5000);
-    behind.create("/behind", EPHEMERAL_FLAG);
+    behind.create("/behind", EPHEMERAL);
     watch_recursively(&mut behind, &long_path);
     // These events exceed the socket buffers and the output limit.
     for _ in 0..35 {
@@ -34,7 +34,7 @@ pub(crate) fn pings_count_behind_events_and_a_silent_watcher_stays_connected()
     }
 
     let mut silent = Session::with_timeout(&cluster, follower, 6000);
-    silent.create("/silent", EPHEMERAL_FLAG);
+    silent.create("/silent", EPHEMERAL);
     watch_recursively(&mut silent, "/ticks");
     let mut was_closed_early = false;
     wait_for("the silent session to expire", || {
@@ -67,7 +67,7 @@ pub(crate) fn silent_session_expires_on_a_flapping_follower() -> Result<(), Skip
     let (leader, [follower, _]) = cluster.roles();
     let mut rival = Session::open(&cluster, leader);
     let mut holder = Session::with_timeout(&cluster, follower, 4000);
-    holder.create("/lock", EPHEMERAL_FLAG);
+    holder.create("/lock", EPHEMERAL);
     wait_for("the lock to be released", || {
         cluster.relay(follower, leader).disconnect();
         // The follower rejoins while this waits for the holder's connection to close.

@@ -2,7 +2,7 @@
 //! order.
 
 use compat_tests::ensemble::ServerId;
-use compat_tests::wire::op;
+use compat_tests::wire::{SEQUENTIAL, op};
 
 use super::cluster::Cluster;
 use super::session::{Session, parse_stat, path_body, set_body};
@@ -16,10 +16,9 @@ pub(crate) struct PipelinedWriter {
 
 impl PipelinedWriter {
     pub(crate) fn open(cluster: &Cluster, sid: ServerId) -> Self {
-        const SEQUENTIAL_FLAG: i32 = 2;
         let mut session = Session::open(cluster, sid);
         Self {
-            path: session.create("/counter-", SEQUENTIAL_FLAG),
+            path: session.create("/counter-", SEQUENTIAL),
             session,
             sent: 0,
             answered: 0,

@@ -5,7 +5,9 @@ use std::io::ErrorKind;
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::server::Server;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, PERSISTENT, Request, op, request, set_data_body};
+use compat_tests::wire::{
+    BAD_VERSION, Client, JuteWriter, PERSISTENT, Request, op, request, set_data_body,
+};
 
 use super::fixture::{
     LONG_SESSION_MS, Members, Standalone, call, connect, resume, wait_for_empty_accounts,
@@ -15,7 +17,6 @@ use super::pipeline::{Pipeline, get_data, send_repeatedly};
 
 const PATH: &str = "/value";
 const REPETITIONS: usize = 50;
-const BAD_VERSION: i32 = -103;
 
 fn write_and_read() -> [Request; 2] {
     [request::set_data(PATH, &[0; 1000]), get_data(PATH)]

@@ -8,8 +8,6 @@ use compat_tests::wire::{Client, JuteReader, Reply, Request, WAIT_TIMEOUT, op, r
 const STAT_BYTES: usize = 68;
 const MULTI_END_BYTES: usize = 9;
 
-pub(super) const FILTERED_LIST: i32 = 500;
-
 /// Checks the versions in the replies to one client's requests in flight.
 #[derive(Default)]
 pub(super) struct Pipeline {
@@ -69,7 +67,7 @@ pub(super) fn send_repeatedly(client: &mut Client, requests: &[Request], count: 
 fn returned_version(opcode: i32, reply: &Reply) -> Option<i32> {
     let trailer = match opcode {
         op::SET_DATA | op::GET_DATA | op::EXISTS | op::GET_ACL => 0,
-        op::GET_CHILDREN2 | FILTERED_LIST => 0,
+        op::GET_CHILDREN2 | op::FILTERED_LIST => 0,
         op::MULTI_READ => MULTI_END_BYTES,
         _ => return None,
     };

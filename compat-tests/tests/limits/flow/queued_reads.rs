@@ -9,7 +9,7 @@ use super::fixture::{
     LONG_SESSION_MS, MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted,
     connect, expect_proposals, is_oxkeeper, resume, wait_for_empty_accounts,
 };
-use super::pipeline::{FILTERED_LIST, Pipeline, get_data, multi_read, send_repeatedly};
+use super::pipeline::{Pipeline, get_data, multi_read, send_repeatedly};
 
 const PATH: &str = "/value";
 const GROWING_PATH: &str = "/growing";
@@ -41,8 +41,8 @@ fn reads_of_every_kind() -> Vec<(&'static str, Vec<Request>)> {
         ),
     ];
     if is_oxkeeper() {
-        let all_children = read(FILTERED_LIST).1.write_raw(&[0]);
-        kinds.push(("filteredList", vec![(FILTERED_LIST, all_children)]));
+        let all_children = read(op::FILTERED_LIST).1.write_raw(&[0]);
+        kinds.push(("filteredList", vec![(op::FILTERED_LIST, all_children)]));
     }
     kinds
 }

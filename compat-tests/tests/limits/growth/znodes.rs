@@ -3,14 +3,13 @@
 use std::io;
 
 use compat_tests::wire::{
-    AclEntry, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, create_request_body, op,
-    request, set_acl_body,
+    AclEntry, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, SEQUENTIAL,
+    create_request_body, op, request, set_acl_body,
 };
 
 use super::run::{READS_IN_FLIGHT, Run};
 
 pub(super) const QUOTA_ROOT: &str = "/zookeeper/quota";
-const SEQUENTIAL: i32 = 2;
 /// How often a cheap request is sent, so that its cost outweighs the server's periodic tasks.
 const REPEATS: usize = 5;
 

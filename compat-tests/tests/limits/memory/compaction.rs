@@ -7,10 +7,10 @@ use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::seeded_rng;
 use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary, require_oxkeeper};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
 use rand::RngExt;
 
-use super::{EPHEMERAL, delete_body, send_all};
+use super::{delete_body, send_all};
 
 fn setup(home: &Path) -> Result<ServerSetup, SkipReason> {
     require_oxkeeper()?;

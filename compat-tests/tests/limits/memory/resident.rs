@@ -13,11 +13,10 @@ use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, create_request_body, op};
 
-use super::{EPHEMERAL, ZNODE_DATA, delete_body, send_all};
+use super::{ZNODE_DATA, delete_body, send_all};
 
-const BAD_ARGUMENTS: i32 = -8;
 const ZNODES_PER_MIB: usize = (1 << 20) / ZNODE_DATA.len();
 
 fn standalone(home: &Path) -> ServerSetup {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, op, request,
+    Client, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, RECURSIVE_WATCH, Request, op, request,
 };
 
 const RESIDENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,7 +18,6 @@ const ZNODES_PER_ROUND: usize = 10;
 const LIVE_ROUNDS: usize = 20;
 const ROUND_PREFIX: &str = "round-";
 const SESSIONS_PATH: &str = "/sessions";
-const RECURSIVE_WATCH: i32 = 1;
 
 pub(super) struct Churn {
     addresses: Vec<SocketAddr>,

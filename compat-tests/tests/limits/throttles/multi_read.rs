@@ -3,9 +3,7 @@
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
-
-use super::overload::BAD_ARGUMENTS;
+use compat_tests::wire::{BAD_ARGUMENTS, Client, JuteWriter, op};
 
 fn try_read(client: &mut Client, paths: &[&str]) -> i32 {
     let body = paths.iter().fold(JuteWriter::new(), |body, path| {

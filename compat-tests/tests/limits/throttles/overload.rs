@@ -4,9 +4,7 @@ use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
-
-pub(crate) const BAD_ARGUMENTS: i32 = -8;
+use compat_tests::wire::{BAD_ARGUMENTS, Client, JuteWriter, create_request_body, op};
 
 /// A value of which two exceed a limit of 1 MiB.
 fn large_value() -> Vec<u8> {

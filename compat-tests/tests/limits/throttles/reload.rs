@@ -9,13 +9,12 @@ use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, JuteWriter, op};
 use rustix::process::Signal;
 
-use super::overload::{BAD_ARGUMENTS, try_create};
+use super::overload::try_create;
 
 const RELOADED: &str = "SIGHUP: configuration reloaded";
-const EPHEMERAL: i32 = 1;
 
 /// Appends `lines` to the configuration and sends SIGHUP. Returns what the server has logged since,
 /// once that contains `outcome`.

@@ -6,14 +6,14 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use compat_tests::wire::{
-    EVENT_XID, JuteReader, JuteWriter, PING_XID, Request, encode_request, new_session_request, op,
+    EVENT_XID, JuteReader, JuteWriter, PING_XID, Request, SESSION_EXPIRED, encode_request,
+    new_session_request, op,
 };
 
 use super::plan::Watch;
 use super::requests::{Requests, writer_of};
 use super::transport::Transport;
 
-const SESSION_EXPIRED: i32 = -112;
 /// The event that Apache sends before it closes a connection.
 const SESSION_EVENT: i32 = -1;
 /// How long a server may take for a handshake, while all clients connect at once.

@@ -1,12 +1,11 @@
 //! The znodes of one run, and the requests with which a client uses them.
 
 use compat_tests::wire::{
-    EPHEMERAL, JuteWriter, PERSISTENT, Request, create_request_body, op, request,
+    EPHEMERAL, JuteWriter, PERSISTENT, RECURSIVE_WATCH, Request, create_request_body, op, request,
 };
 
 use super::plan::{Group, Operation, Plan, Watch};
 
-const PERSISTENT_RECURSIVE: i32 = 1;
 const LISTED_CHILDREN: usize = 10;
 
 /// The subtree of one run. Runs share no znode, so that a late write cannot affect the next one.
@@ -86,7 +85,7 @@ impl<'a> Requests<'a> {
             return None;
         };
         let body = JuteWriter::new().write_string(&self.subtree.group_path(source));
-        Some((op::ADD_WATCH, body.write_int(PERSISTENT_RECURSIVE)))
+        Some((op::ADD_WATCH, body.write_int(RECURSIVE_WATCH)))
     }
 
     pub(super) fn take_next(&mut self) -> (Operation, Request) {

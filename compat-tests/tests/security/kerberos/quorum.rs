@@ -9,7 +9,7 @@ use compat_tests::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keyta
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::Client;
+use compat_tests::wire::{Client, SEQUENTIAL};
 
 use super::assert_contains;
 
@@ -58,9 +58,8 @@ pub(crate) fn write_configs(kdc: &Kdc, plan: EnsembleBuilder, keys: &[&str]) -> 
 }
 
 pub(crate) fn create_znode_via_member(ensemble: &Ensemble, sid: ServerId) {
-    const SEQUENTIAL_FLAG: i32 = 2;
     let mut client = Client::connect(ensemble.client_address(sid));
-    client.create("/written-", b"", SEQUENTIAL_FLAG);
+    client.create("/written-", b"", SEQUENTIAL);
     client.close();
 }
 

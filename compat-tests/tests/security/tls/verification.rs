@@ -9,7 +9,7 @@ use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::Client;
+use compat_tests::wire::{Client, SEQUENTIAL};
 use rustix::process::Signal;
 
 use super::certificate_acceptance::responds_to_vote;
@@ -161,7 +161,6 @@ fn restart_under_writes(
     sid: ServerId,
     kind: ServerKind,
 ) -> Result<(), SkipReason> {
-    const SEQUENTIAL: i32 = 2;
     let write = |ensemble: &Ensemble, sid| {
         let mut client = Client::connect(ensemble.client_address(sid));
         client.create("/written", b"", SEQUENTIAL);

@@ -8,16 +8,12 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    AUTH_XID, Client, JuteWriter, OPEN_ACL, SET_WATCHES_XID, create_request_body, encode_request,
-    op, set_acl_body, set_data_body,
+    ALL_PERMISSIONS, AUTH_XID, BAD_ARGUMENTS, Client, JuteWriter, NO_AUTH, OPEN_ACL,
+    READ_PERMISSION, SET_WATCHES_XID, UNIMPLEMENTED, create_request_body, encode_request, op,
+    set_acl_body, set_data_body,
 };
 
-use super::{
-    ALL_PERMISSIONS, CREATOR_ONLY_ACL, NO_AUTH, READ_PERMISSION, connect_as_owner, create_znode,
-    set_acl, start,
-};
-
-const BAD_ARGUMENTS: i32 = -8;
+use super::{CREATOR_ONLY_ACL, connect_as_owner, create_znode, set_acl, start};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -63,7 +59,6 @@ fn cve_2026_59739_restored_watches_require_read_permission() -> Result<(), SkipR
 }
 
 fn cve_2026_79993_client_cannot_send_delete_container() -> Result<(), SkipReason> {
-    const UNIMPLEMENTED: i32 = -6;
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
     create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);

@@ -11,7 +11,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteReader, request};
+use compat_tests::wire::{Client, EPHEMERAL, JuteReader, SEQUENTIAL, request};
 use ox_proto::{
     Acl, CloseSessionTxn, CreateTxn, DeleteTxn, SessionId, SetDataTxn, Txn, TxnHeader, TxnRecord,
     Zxid,
@@ -19,7 +19,6 @@ use ox_proto::{
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::super::{command, run, setup, temporary_dir};
-use super::{EPHEMERAL, SEQUENTIAL};
 
 const DAY_MS: i64 = 86_400_000;
 const EPOCH: i64 = 1 << 32;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, wait_for};
 use compat_tests::ports::ReservedPort;
-use compat_tests::wire::JuteWriter;
+use compat_tests::wire::{JuteWriter, op};
 
 use super::super::write_file;
 
@@ -18,8 +18,6 @@ pub(super) const UP_TO_DATE: i32 = 12;
 pub(super) const DIFF: i32 = 13;
 pub(super) const SNAP: i32 = 15;
 const LEADER_INFO: i32 = 17;
-
-const CREATE_SESSION: i32 = -10;
 
 pub(super) struct MockLeader {
     listener: TcpListener,
@@ -88,7 +86,7 @@ pub(super) fn send_transaction(learner: &mut TcpStream, zxid: i64) {
         .write_int(0)
         .write_long(zxid)
         .write_long(0);
-    let record = header.write_int(CREATE_SESSION).write_int(30_000);
+    let record = header.write_int(op::CREATE_SESSION).write_int(30_000);
     let packet = JuteWriter::new().write_int(INFORM).write_long(zxid);
     let packet = packet.write_buffer(Some(&record.0)).write_int(-1);
     learner.write_all(&packet.0).expect("send the packet");

@@ -7,7 +7,9 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::oxkeeper_binary;
-use compat_tests::wire::{Client, JuteWriter, WAIT_TIMEOUT, connect_request, op};
+use compat_tests::wire::{
+    Client, JuteWriter, RECURSIVE_WATCH, SEQUENTIAL, WAIT_TIMEOUT, connect_request, op,
+};
 
 use super::Scenario;
 use super::incident::{Incident, Outcome};
@@ -189,7 +191,6 @@ fn raise_session_timeout(incident: &mut Incident) -> Outcome {
 }
 
 fn watch_recursively(incident: &mut Incident) -> Outcome {
-    const PERSISTENT_RECURSIVE: i32 = 1;
     incident.start()?;
     let mut client = incident.connect();
     client.create("/jobs", b"", 0);
@@ -207,7 +208,7 @@ fn watch_recursively(incident: &mut Incident) -> Outcome {
     let mut client = incident.connect();
     let request = JuteWriter::new()
         .write_string("/jobs")
-        .write_int(PERSISTENT_RECURSIVE);
+        .write_int(RECURSIVE_WATCH);
     client.call_expecting_success(op::ADD_WATCH, &request);
     client.create("/jobs/7", b"", 0);
     assert_eq!(client.receive_event().path, "/jobs/7");
@@ -223,7 +224,6 @@ fn watch_recursively(incident: &mut Incident) -> Outcome {
 }
 
 fn reset_sequence_counter(incident: &mut Incident) -> Outcome {
-    const SEQUENTIAL: i32 = 2;
     // Without a digest, a create record ends with the parent's counter.
     incident.set_property("zookeeper.digest.enabled", "false");
     incident.ensemble.set_config_on_all("snapCount", "100");

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use compat_tests::cache;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::server::ServerSetup;
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, create_request_body, op};
 use rustix::process::Signal;
 
 use super::Scenario;
@@ -247,7 +247,6 @@ fn renew_certificate(incident: &mut Incident) -> Outcome {
 }
 
 fn raise_memory_limit(incident: &mut Incident) -> Outcome {
-    const BAD_ARGUMENTS: i32 = -8;
     incident.ensemble.set_config_on_all("memoryLimitInMb", "1");
     incident.start()?;
     let mut client = incident.connect();

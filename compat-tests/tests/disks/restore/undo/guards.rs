@@ -13,9 +13,9 @@ use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::Client;
+use compat_tests::wire::{Client, EPHEMERAL};
 
-use super::scenarios::{EPHEMERAL, Site, delete, read, set};
+use super::scenarios::{Site, delete, read, set};
 
 pub(in crate::disks::restore) fn undo_refuses_another_history() -> Result<(), SkipReason> {
     let (site, other) = (Site::start()?, Site::start()?);

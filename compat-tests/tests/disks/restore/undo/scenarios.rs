@@ -3,11 +3,10 @@
 use compat_tests::programs::expect_exit;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
+use compat_tests::wire::{
+    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_data_body,
+};
 use tempfile::TempDir;
-
-pub(super) const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 
 pub(super) struct Site {
     pub(super) server: Server,

@@ -7,12 +7,10 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use compat_tests::ensemble::wait_for;
 use compat_tests::tls::Stream;
-use compat_tests::wire::{AclEntry, JuteWriter, OPEN_ACL, op, set_acl_body};
+use compat_tests::wire::{AclEntry, EPHEMERAL, JuteWriter, OPEN_ACL, op, set_acl_body};
 
 use super::client_credentials::{Caller, ClientSession, SUPERUSER_CALLER, assert_no_timeout};
 use super::configurations::RunningServer;
-
-const EPHEMERAL_FLAG: i32 = 1;
 
 /// The top-level test znodes and their ACL entries, one for each kind of ACL.
 const PROTECTED_ZNODES: [(&str, AclEntry<'static>); 7] = [
@@ -86,7 +84,7 @@ impl StoredSecrets {
             &format!("/{}", top.text),
             &"x".repeat(1000),
             OPEN_ACL,
-            EPHEMERAL_FLAG,
+            EPHEMERAL,
         );
         planted.secrets.push(top);
         if running.configuration.restricts_root {
@@ -114,7 +112,7 @@ impl StoredSecrets {
         self.create_znode(&top, value, OPEN_ACL, 0);
         self.set_acl(&top, acl);
         self.create_znode(&format!("{top}/inner"), "", OPEN_ACL, 0);
-        self.create_znode(&ephemeral_path(acl_name), "", OPEN_ACL, EPHEMERAL_FLAG);
+        self.create_znode(&ephemeral_path(acl_name), "", OPEN_ACL, EPHEMERAL);
         let watch = JuteWriter::new()
             .write_string(&ephemeral_path(acl_name))
             .write_bool(true);

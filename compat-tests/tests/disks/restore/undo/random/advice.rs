@@ -8,7 +8,7 @@ use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{Server, ServerSetup};
 use compat_tests::txnlog;
 use compat_tests::wire::{
-    Client, JuteWriter, create_request_body, op, set_acl_body, set_data_body,
+    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_acl_body, set_data_body,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -16,9 +16,6 @@ use rand::{RngExt, SeedableRng};
 
 use super::super::oracle::{Experiment, Printed};
 use super::Writer;
-
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 
 type Totals = BTreeMap<&'static str, usize>;
 
