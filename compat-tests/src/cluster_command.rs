@@ -9,7 +9,7 @@ use crate::ensemble::{EnsembleBuilder, wait_for};
 use crate::output::{Capture as _, CommandOutput};
 use crate::programs::oxkeeper_command;
 use crate::server::ServerKind;
-use crate::wire::{Client, JuteWriter, op};
+use crate::wire::Client;
 
 /// Keeps a busy test machine from counting as a slow or full disk.
 pub const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
@@ -54,11 +54,6 @@ pub fn config_path(home: &Path) -> String {
 /// Opens a session that outlasts the test without pings.
 pub fn connect(address: SocketAddr) -> Client {
     Client::open_session(address, 600_000).expect("complete the handshake")
-}
-
-pub fn authenticate(client: &mut Client, credentials: &str) {
-    let packet = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_expecting_success(op::AUTH, &packet.write_string(credentials));
 }
 
 /// Returns a client's session ID and address, as the commands print them.

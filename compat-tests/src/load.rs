@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 
-use crate::wire::{Client, JuteReader, JuteWriter, op, set_data_body};
+use crate::wire::{Client, JuteReader, JuteWriter, op, read_body, set_data_body, version_body};
 
 /// The number of requests that a writer keeps in flight.
 const MAX_REQUESTS_IN_FLIGHT: usize = 32;
@@ -153,10 +153,7 @@ fn build_request(subtree: &str, index: usize) -> (i32, JuteWriter) {
         }
         6 => {
             let path = format!("{subtree}/n{}", index - 3);
-            (
-                op::DELETE,
-                JuteWriter::new().write_string(&path).write_int(0),
-            )
+            (op::DELETE, version_body(&path, 0))
         }
         7 => {
             let part = |name: &str| {
@@ -281,12 +278,7 @@ impl WriterProgress {
         if !self.prepared {
             return None;
         }
-        let reply = client.call(
-            op::GET_CHILDREN,
-            &JuteWriter::new()
-                .write_string(&self.subtree)
-                .write_bool(false),
-        );
+        let reply = client.call(op::GET_CHILDREN, &read_body(&self.subtree, false));
         if reply.error != 0 {
             return Some(format!("{}: {}", self.subtree, reply.error));
         }

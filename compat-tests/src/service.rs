@@ -14,11 +14,11 @@ use crate::ensemble::{Ensemble, ServerId, wait_for};
 use crate::server::ServerKind;
 use crate::suite::print_line;
 use crate::wire::{
-    BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_AUTH, NO_NODE,
+    AUTH_XID, BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_AUTH, NO_NODE,
     NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED, NODE_DELETED, NODE_EXISTS, OPEN_ACL,
-    SEQUENTIAL, SESSION_EXPIRED, SESSION_MOVED, WAIT_TIMEOUT, WatchEvent, connect_request,
-    create_request_body, op, session_password, set_acl_body, set_data_body,
-    set_watches_request_body,
+    SEQUENTIAL, SESSION_EXPIRED, SESSION_MOVED, WAIT_TIMEOUT, WatchEvent, auth_body,
+    connect_request, create_request_body, op, read_body, session_password, set_data_body,
+    set_watches_request_body, version_body,
 };
 
 /// The interval between background writes, whose only purpose is to trigger commits.
@@ -73,12 +73,6 @@ pub fn run_service_checks(ensemble: &Ensemble, subtree: &str) {
 #[track_caller]
 fn connect_to_member(ensemble: &Ensemble, sid: ServerId) -> Client {
     Client::connect(ensemble.client_address(sid))
-}
-
-/// Sends a sync request, so that the client's next read sees all committed writes.
-#[track_caller]
-fn sync(client: &mut Client, path: &str) {
-    client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string(path));
 }
 
 /// A background thread that writes periodically until this value is dropped. It works around a bug
@@ -139,14 +133,12 @@ fn check_writes_are_visible(ensemble: &Ensemble, subtree: &str) {
     for (writer, sid) in sids.iter().enumerate() {
         let path = format!("{subtree}/by-{sid}");
         let writing = &mut clients[writer];
-        sync(writing, subtree);
+        writing.sync(subtree);
         writing.create(&path, b"first", 0);
         writing.create(&format!("{path}/gone"), b"", 0);
         let set = set_data_body(&path, b"second", 0);
         writing.call_expecting_success(op::SET_DATA, &set);
-        let delete = JuteWriter::new()
-            .write_string(&format!("{path}/gone"))
-            .write_int(0);
+        let delete = version_body(&format!("{path}/gone"), 0);
         writing.call_expecting_success(op::DELETE, &delete);
         let part = |name: &str| {
             let header = JuteWriter::new().write_multi_header(op::CREATE);
@@ -158,7 +150,7 @@ fn check_writes_are_visible(ensemble: &Ensemble, subtree: &str) {
             &part("a").write_raw(&part("b").0).write_raw(&end.0),
         );
         for client in &mut clients {
-            sync(client, &path);
+            client.sync(&path);
             let (data, stat) = client.get(&path).expect("the znode exists");
             assert_eq!(data.as_deref(), Some(&b"second"[..]), "{path}");
             assert_eq!((stat.version, stat.pzxid), (1, reply.zxid), "{path}");
@@ -182,12 +174,12 @@ fn check_write_errors(ensemble: &Ensemble, subtree: &str) {
             create_request_body(&format!("{path}/no/parent"), b"", 0),
             NO_NODE,
         );
-        let set = JuteWriter::new()
-            .write_string(&path)
-            .write_buffer(Some(b"x"));
-        fails(op::SET_DATA, set.write_int(7), BAD_VERSION);
-        let missing = JuteWriter::new().write_string(&format!("{path}/none"));
-        fails(op::DELETE, missing.write_int(-1), NO_NODE);
+        fails(op::SET_DATA, set_data_body(&path, b"x", 7), BAD_VERSION);
+        fails(
+            op::DELETE,
+            version_body(&format!("{path}/none"), -1),
+            NO_NODE,
+        );
 
         // A multi that fails must leave nothing behind.
         let good = JuteWriter::new().write_multi_header(op::CREATE);
@@ -217,35 +209,27 @@ fn check_sequential_names(ensemble: &Ensemble, subtree: &str) {
 
 fn check_identity_forwarding(ensemble: &Ensemble, subtree: &str) {
     let authenticate = |client: &mut Client| {
-        let body = JuteWriter::new().write_int(0).write_string("digest");
-        let reply = client.call_with_xid(-4, op::AUTH, &body.write_buffer(Some(b"user:password")));
+        let reply = client.call_with_xid(AUTH_XID, op::AUTH, &auth_body("digest", "user:password"));
         assert_eq!(reply.error, 0, "auth");
     };
     for sid in ensemble.active_members() {
         let path = format!("{subtree}/{sid}");
         let mut owner = connect_to_member(ensemble, sid);
         authenticate(&mut owner);
-        let body = JuteWriter::new()
-            .write_string(&path)
-            .write_buffer(Some(b"secret"));
-        owner.call_expecting_success(
-            op::CREATE,
-            &body.write_acl(&[(31, "auth", "")]).write_int(0),
-        );
+        owner.create_with_acl(&path, b"secret", &[(31, "auth", "")]);
         for other in ensemble.active_members() {
             let mut other = connect_to_member(ensemble, other);
-            sync(&mut other, &path);
+            other.sync(&path);
             let set = set_data_body(&path, b"more", -1);
             assert_eq!(other.call(op::SET_DATA, &set).error, NO_AUTH, "{path}");
-            let get = JuteWriter::new().write_string(&path).write_bool(false);
+            let get = read_body(&path, false);
             assert_eq!(other.call(op::GET_DATA, &get).error, NO_AUTH, "{path}");
             authenticate(&mut other);
             other.call_expecting_success(op::SET_DATA, &set);
             other.call_expecting_success(op::GET_DATA, &get);
         }
         // All znodes must be readable when the trees are compared.
-        let set = set_acl_body(&path, OPEN_ACL, -1);
-        owner.call_expecting_success(op::SET_ACL, &set);
+        owner.set_acl(&path, OPEN_ACL);
     }
 }
 
@@ -328,8 +312,8 @@ fn check_watches_fire(ensemble: &Ensemble, subtree: &str) {
             .iter()
             .map(|sid| {
                 let mut client = connect_to_member(ensemble, *sid);
-                sync(&mut client, &path);
-                let set = |path: &str| JuteWriter::new().write_string(path).write_bool(true);
+                client.sync(&path);
+                let set = |path: &str| read_body(path, true);
                 client.call_expecting_success(op::GET_DATA, &set(&path));
                 client.call_expecting_success(op::GET_CHILDREN, &set(&path));
                 assert_eq!(client.call(op::EXISTS, &set(&later)).error, NO_NODE);
@@ -356,7 +340,7 @@ fn check_watches_fire(ensemble: &Ensemble, subtree: &str) {
                     "at server {sid}, written at {writer}"
                 );
             }
-            sync(client, &path);
+            client.sync(&path);
             assert!(
                 client.events.is_empty(),
                 "at server {sid}: {:?}",
@@ -380,7 +364,7 @@ fn check_restored_watches(ensemble: &Ensemble, subtree: &str) {
         );
         watching.create(&changed, b"", 0);
         watching.create(&kept, b"", 0);
-        let get = |path: &str| JuteWriter::new().write_string(path).write_bool(true);
+        let get = |path: &str| read_body(path, true);
         watching.call_expecting_success(op::GET_DATA, &get(&changed));
         let zxid = watching
             .call_expecting_success(op::GET_DATA, &get(&kept))
@@ -482,11 +466,8 @@ fn set_watches_on_all_members(
         keep_alive();
         let mut client = connect_to_member(ensemble, sid);
         for (path, owner) in ephemerals {
-            sync(&mut client, path);
-            let reply = client.call_expecting_success(
-                op::EXISTS,
-                &JuteWriter::new().write_string(path).write_bool(true),
-            );
+            client.sync(path);
+            let reply = client.watch(op::EXISTS, path);
             let stat = JuteReader(&reply.body).read_stat();
             assert_eq!(stat.ephemeral_owner, *owner, "{path} at server {sid}");
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::wire::{Client, JuteReader, JuteWriter, Stat, op};
+use crate::wire::{Client, JuteReader, Stat, op, path_body, read_body};
 
 /// The client-visible state of a znode.
 #[derive(Clone, PartialEq, Eq)]
@@ -41,15 +41,9 @@ pub fn read(client: &mut Client) -> BTreeMap<String, ZnodeState> {
         // Pipeline the reads, because round trips would dominate the run time.
         let batch = paths.split_off(paths.len().saturating_sub(ZNODES_PER_BATCH));
         for path in &batch {
-            client.send(
-                op::GET_DATA,
-                &JuteWriter::new().write_string(path).write_bool(false),
-            );
-            client.send(op::GET_ACL, &JuteWriter::new().write_string(path));
-            client.send(
-                op::GET_CHILDREN,
-                &JuteWriter::new().write_string(path).write_bool(false),
-            );
+            client.send(op::GET_DATA, &read_body(path, false));
+            client.send(op::GET_ACL, &path_body(path));
+            client.send(op::GET_CHILDREN, &read_body(path, false));
         }
         for path in batch {
             let mut body = || {

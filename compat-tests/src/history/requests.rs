@@ -3,7 +3,9 @@
 //! Every write to a shared znode passes a version, so it fits only one state, and the
 //! linearizability search takes linear time.
 
-use crate::wire::{JuteWriter, create_request_body, op, set_data_body};
+use crate::wire::{
+    JuteWriter, create_request_body, op, path_body, read_body, set_data_body, version_body,
+};
 
 /// The number of batches after which a writer's sequence repeats.
 pub(super) const CYCLE_LENGTH: u64 = 16;
@@ -22,17 +24,11 @@ pub(super) fn shared_path(root: &str, turn: u64) -> String {
 }
 
 fn get_data(path: &str) -> (i32, JuteWriter) {
-    (
-        op::GET_DATA,
-        JuteWriter::new().write_string(path).write_bool(false),
-    )
+    (op::GET_DATA, read_body(path, false))
 }
 
 pub(super) fn sync_and_read(path: &str) -> Vec<(i32, JuteWriter)> {
-    vec![
-        (op::SYNC, JuteWriter::new().write_string(path)),
-        get_data(path),
-    ]
+    vec![(op::SYNC, path_body(path)), get_data(path)]
 }
 
 /// Returns the batch at `index` in the sequence of the writer that owns `subtree`. `version` is
@@ -81,10 +77,7 @@ pub(super) fn writer_batch(
         9 => vec![(op::CREATE, create(&format!("{root}/sequential-"), 2))],
         12 => {
             let ephemeral = format!("{subtree}/e{}", index - 9);
-            vec![(
-                op::DELETE,
-                JuteWriter::new().write_string(&ephemeral).write_int(-1),
-            )]
+            vec![(op::DELETE, version_body(&ephemeral, -1))]
         }
         _ => vec![get_data(&counter)],
     }

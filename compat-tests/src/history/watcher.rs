@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::progress::Progress;
 use super::recorder::HistoryRecorder;
 use crate::failover_client::{CallResult, FailoverClient};
-use crate::wire::{JuteWriter, op};
+use crate::wire::{op, path_body, read_body};
 
 /// The pause between two reads of the znode.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(7);
@@ -45,9 +45,7 @@ pub(super) fn run_watcher(
         thread::sleep(REQUEST_INTERVAL);
     }
     // The sync brings the server up to date. If it fails, the last read is merely stale.
-    let _ = watcher
-        .session
-        .call(op::SYNC, &JuteWriter::new().write_string(path));
+    let _ = watcher.session.call(op::SYNC, &path_body(path));
     expired += usize::from(watcher.read_and_watch().is_err());
     watcher.session.close();
     expired
@@ -75,7 +73,7 @@ impl ZnodeWatcher<'_> {
             self.session.move_to_next_server();
         }
         let sets = !self.is_set;
-        let body = JuteWriter::new().write_string(&self.path).write_bool(sets);
+        let body = read_body(&self.path, sets);
         let response = self.session.call(op::GET_DATA, &body);
         let events = self.session.take_events();
         if events.iter().any(|event| 0 < event.zxid) {

@@ -5,7 +5,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::wire::{EVENT_XID, PING_XID, new_session_request};
+use crate::wire::{
+    AUTH_XID, AclEntry, EVENT_XID, NO_NODE, PERSISTENT, PING_XID, auth_body, create_body_with_acl,
+    new_session_request, path_body, read_body, set_acl_body, set_data_body, version_body,
+};
 
 use super::{
     Connection, JuteReader, JuteWriter, ReceiveResult, SET_WATCHES_XID, Stat, WAIT_TIMEOUT,
@@ -282,14 +285,55 @@ impl Client {
         JuteReader(&reply.body).read_string()
     }
 
+    /// Creates a persistent znode with this ACL.
+    #[track_caller]
+    pub fn create_with_acl(&mut self, path: &str, data: &[u8], acl: &[AclEntry<'_>]) -> Reply {
+        let body = create_body_with_acl(path, Some(data), acl, PERSISTENT);
+        self.call_expecting_success(op::CREATE, &body)
+    }
+
+    /// Sets the data of any version of a znode.
+    #[track_caller]
+    pub fn set_data(&mut self, path: &str, data: &[u8]) -> Reply {
+        self.call_expecting_success(op::SET_DATA, &set_data_body(path, data, -1))
+    }
+
+    /// Sets the ACL of any version of a znode.
+    #[track_caller]
+    pub fn set_acl(&mut self, path: &str, acl: &[AclEntry<'_>]) -> Reply {
+        self.call_expecting_success(op::SET_ACL, &set_acl_body(path, acl, -1))
+    }
+
+    /// Deletes any version of a znode.
+    #[track_caller]
+    pub fn delete(&mut self, path: &str) -> Reply {
+        self.call_expecting_success(op::DELETE, &version_body(path, -1))
+    }
+
+    /// Waits until the server has caught up with the leader.
+    #[track_caller]
+    pub fn sync(&mut self, path: &str) -> Reply {
+        self.call_expecting_success(op::SYNC, &path_body(path))
+    }
+
+    /// Sets a one-shot watch with an exists, getData or getChildren request on an existing znode.
+    #[track_caller]
+    pub fn watch(&mut self, opcode: i32, path: &str) -> Reply {
+        self.call_expecting_success(opcode, &read_body(path, true))
+    }
+
+    /// Adds a digest identity. `credentials` has the form `user:password`.
+    #[track_caller]
+    pub fn authenticate(&mut self, credentials: &str) {
+        let reply = self.call_with_xid(AUTH_XID, op::AUTH, &auth_body("digest", credentials));
+        assert_eq!(reply.error, 0, "authentication as {credentials}");
+    }
+
     /// Returns the data and stat of a znode, or `None` if it does not exist.
     #[track_caller]
     pub fn get(&mut self, path: &str) -> Option<(Option<Vec<u8>>, Stat)> {
-        let reply = self.call(
-            op::GET_DATA,
-            &JuteWriter::new().write_string(path).write_bool(false),
-        );
-        if reply.error == -101 {
+        let reply = self.call(op::GET_DATA, &read_body(path, false));
+        if reply.error == NO_NODE {
             return None;
         }
         assert_eq!(reply.error, 0, "getData {path}");
@@ -300,10 +344,7 @@ impl Client {
     /// Returns the sorted children of a znode.
     #[track_caller]
     pub fn get_children(&mut self, path: &str) -> Vec<String> {
-        let reply = self.call_expecting_success(
-            op::GET_CHILDREN,
-            &JuteWriter::new().write_string(path).write_bool(false),
-        );
+        let reply = self.call_expecting_success(op::GET_CHILDREN, &read_body(path, false));
         let mut names = JuteReader(&reply.body).read_strings();
         names.sort();
         names

@@ -1,5 +1,7 @@
 //! Encodes handshakes, frames and the bodies of requests.
 
+use crate::wire::Request;
+
 use super::JuteWriter;
 
 /// An ACL entry: (perms, scheme, id).
@@ -63,23 +65,79 @@ pub fn set_watches_request_body(relative_zxid: i64, paths: &[&str]) -> JuteWrite
         .write_strings(none)
 }
 
+/// Returns the body of a request that has only a path, such as sync or getACL.
+pub fn path_body(path: &str) -> JuteWriter {
+    JuteWriter::new().write_string(path)
+}
+
+/// Returns the body of an exists, getData or getChildren request.
+pub fn read_body(path: &str, watch: bool) -> JuteWriter {
+    path_body(path).write_bool(watch)
+}
+
+/// Returns the body of a delete or check request.
+pub fn version_body(path: &str, version: i32) -> JuteWriter {
+    path_body(path).write_int(version)
+}
+
+/// Returns the body of an addWatch request.
+pub fn add_watch_body(path: &str, mode: i32) -> JuteWriter {
+    path_body(path).write_int(mode)
+}
+
 /// Returns the body of a create request with an open ACL.
 pub fn create_request_body(path: &str, data: &[u8], flags: i32) -> JuteWriter {
-    JuteWriter::new()
-        .write_string(path)
-        .write_buffer(Some(data))
-        .write_acl(OPEN_ACL)
+    create_body_with_acl(path, Some(data), OPEN_ACL, flags)
+}
+
+/// Returns the body of a create request. `None` is encoded as null data.
+pub fn create_body_with_acl(
+    path: &str,
+    data: Option<&[u8]>,
+    acl: &[AclEntry<'_>],
+    flags: i32,
+) -> JuteWriter {
+    path_body(path)
+        .write_buffer(data)
+        .write_acl(acl)
         .write_int(flags)
 }
 
 /// Returns the body of a setData request.
 pub fn set_data_body(path: &str, data: &[u8], version: i32) -> JuteWriter {
-    let body = JuteWriter::new().write_string(path);
-    body.write_buffer(Some(data)).write_int(version)
+    path_body(path).write_buffer(Some(data)).write_int(version)
 }
 
 /// Returns the body of a setACL request.
 pub fn set_acl_body(path: &str, acl: &[AclEntry<'_>], version: i32) -> JuteWriter {
-    let body = JuteWriter::new().write_string(path);
-    body.write_acl(acl).write_int(version)
+    path_body(path).write_acl(acl).write_int(version)
+}
+
+/// Returns the body of an auth packet.
+pub fn auth_body(scheme: &str, credentials: &str) -> JuteWriter {
+    let body = JuteWriter::new().write_int(0);
+    body.write_string(scheme).write_string(credentials)
+}
+
+/// Returns the body of a multi or multiRead request.
+pub fn multi_body(operations: impl IntoIterator<Item = Request>) -> JuteWriter {
+    let mut body = JuteWriter::new();
+    for (opcode, operation) in operations {
+        body = body.write_multi_header(opcode).write_raw(&operation.0);
+    }
+    body.write_multi_end()
+}
+
+/// Returns the body of a reconfig request.
+pub fn reconfig_body(
+    joining: Option<&str>,
+    leaving: Option<&str>,
+    members: Option<&str>,
+    version: i64,
+) -> JuteWriter {
+    JuteWriter::new()
+        .write_buffer(joining.map(str::as_bytes))
+        .write_buffer(leaving.map(str::as_bytes))
+        .write_buffer(members.map(str::as_bytes))
+        .write_long(version)
 }

@@ -1,5 +1,7 @@
 //! Complete requests, for batches and multis.
 
+use crate::wire::{multi_body, read_body, version_body};
+
 use super::{JuteWriter, Request, create_request_body, op, set_data_body};
 
 /// Returns a request that creates an empty znode with an open ACL.
@@ -14,23 +16,17 @@ pub fn set_data(path: &str, data: &[u8]) -> Request {
 
 /// Returns a request that deletes any version of a znode.
 pub fn delete(path: &str) -> Request {
-    let body = JuteWriter::new().write_string(path).write_int(-1);
-    (op::DELETE, body)
+    (op::DELETE, version_body(path, -1))
 }
 
 /// Returns an exists, getData or getChildren request.
 pub fn read(opcode: i32, path: &str, watch: bool) -> Request {
-    let body = JuteWriter::new().write_string(path).write_bool(watch);
-    (opcode, body)
+    (opcode, read_body(path, watch))
 }
 
 /// Returns a multi of these operations.
 pub fn multi(operations: impl IntoIterator<Item = Request>) -> Request {
-    let mut body = JuteWriter::new();
-    for (opcode, operation) in operations {
-        body = body.write_multi_header(opcode).write_raw(&operation.0);
-    }
-    (op::MULTI, body.write_multi_end())
+    (op::MULTI, multi_body(operations))
 }
 
 /// Returns a closeSession request.

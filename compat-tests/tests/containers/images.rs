@@ -11,7 +11,7 @@ use compat_tests::output::Capture as _;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{self, JuteWriter, NO_AUTH, op};
+use compat_tests::wire::{self, NO_AUTH, op};
 use tempfile::TempDir;
 
 const ALLOW_ANONYMOUS_OPTION: &str = "--env=ALLOW_ANONYMOUS_LOGIN=yes";
@@ -52,7 +52,7 @@ fn file_owner(dir: &TempDir, path: &str) -> (u32, u32) {
 #[track_caller]
 fn assert_has_znode(container: &Container, path: &str) {
     let mut client = container.connect_client();
-    client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+    client.sync("/");
     assert!(client.get(path).is_some(), "{path} is gone");
 }
 

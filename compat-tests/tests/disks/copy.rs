@@ -18,7 +18,9 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree;
-use compat_tests::wire::{AclEntry, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, op};
+use compat_tests::wire::{
+    AUTH_XID, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, create_body_with_acl, op,
+};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![
@@ -35,16 +37,6 @@ fn start(kind: ServerKind, home: &Path) -> Result<Server, SkipReason> {
     setup.with_property("zookeeper.forceSync", "no").start()
 }
 
-fn set_acl(client: &mut Client, path: &str, acl: &[AclEntry<'_>]) {
-    let body = JuteWriter::new().write_string(path).write_acl(acl);
-    client.call_expecting_success(op::SET_ACL, &body.write_int(-1));
-}
-
-fn set_data(client: &mut Client, path: &str) {
-    let body = JuteWriter::new().write_string(path).write_string("changed");
-    client.call_expecting_success(op::SET_DATA, &body.write_int(-1));
-}
-
 fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = start(ServerKind::reference(), home.path())?;
@@ -58,17 +50,13 @@ fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
     ] {
         client.create(path, path.as_bytes(), 0);
     }
-    let null = JuteWriter::new()
-        .write_string("/app/null")
-        .write_buffer(None);
-    client.call_expecting_success(op::CREATE, &null.write_acl(OPEN_ACL).write_int(0));
-    set_data(&mut client, "/");
-    set_data(&mut client, "/app");
-    set_acl(
-        &mut client,
-        "/app",
-        &[(1, "world", "anyone"), (31, "ip", "127.0.0.0/8")],
+    client.call_expecting_success(
+        op::CREATE,
+        &create_body_with_acl("/app/null", None, OPEN_ACL, 0),
     );
+    client.set_data("/", b"changed");
+    client.set_data("/app", b"changed");
+    client.set_acl("/app", &[(1, "world", "anyone"), (31, "ip", "127.0.0.0/8")]);
     for _ in 0..20 {
         client.create("/blocks/n-", b"", EPHEMERAL_SEQUENTIAL);
     }
@@ -169,14 +157,16 @@ fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
     }
     type Change = fn(&mut Client);
     let changes: [(Change, &str); 5] = [
-        (|client| set_data(client, "/a"), "/a;"),
-        (|client| set_acl(client, "/a", OPEN_ACL), "/a;"),
+        (|client| drop(client.set_data("/a", b"changed")), "/a;"),
+        (|client| drop(client.set_acl("/a", OPEN_ACL)), "/a;"),
         (|client| drop(client.create("/a/new", b"", 0)), "/a;"),
-        (|client| set_data(client, "/z/last"), "/z/last;"),
+        (
+            |client| drop(client.set_data("/z/last", b"changed")),
+            "/z/last;",
+        ),
         (
             |client| {
-                let body = JuteWriter::new().write_string("/z/last").write_int(-1);
-                client.call_expecting_success(op::DELETE, &body);
+                client.delete("/z/last");
             },
             "/z/last;",
         ),
@@ -198,7 +188,7 @@ fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
         let output = copy_through_proxy(address, &to, move |pass| {
             let mut client = Client::connect(address);
             if pass == writing_pass {
-                set_data(&mut client, "/a");
+                client.set_data("/a", b"changed");
             }
             client.close();
         });
@@ -224,7 +214,7 @@ fn unreadable_source_or_used_destination_is_refused() -> Result<(), SkipReason> 
     let source = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(source.address());
     let auth = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_with_xid(-4, op::AUTH, &auth.write_string("ann:secret"));
+    client.call_with_xid(AUTH_XID, op::AUTH, &auth.write_string("ann:secret"));
     client.create("/private", b"", 0);
     let path = |name| home.path().join(name).display().to_string();
     let (address, to, credentials) = (source.connect_string(), path("copy"), path("auth"));
@@ -233,7 +223,7 @@ fn unreadable_source_or_used_destination_is_refused() -> Result<(), SkipReason> 
         (&[(31, "auth", "")][..], "/private: denied by an ACL"),
         (&[(31, "auth", ""), (1, "world", "anyone")], "masks digest"),
     ] {
-        set_acl(&mut client, "/private", acl);
+        client.set_acl("/private", acl);
         let printed = expect_failure(&command);
         assert!(printed.contains(message), "{printed}");
         assert!(!Path::new(&to).exists());

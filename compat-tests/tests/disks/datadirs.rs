@@ -14,7 +14,7 @@ use compat_tests::state::{logged_digest, read_session_dump};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
-use compat_tests::wire::{Client, JuteReader, JuteWriter, Stat, op};
+use compat_tests::wire::{Client, JuteReader, Stat, op, path_body};
 use serde::{Deserialize, Deserializer};
 
 /// How far a session's expiry time may exceed its timeout: two expiry buckets of one tick each,
@@ -322,8 +322,7 @@ fn check_sessions(name: &str, server: &Server, expected: &ExpectedState) {
             (*id, timeout),
             "{name}: re-attach to {id:#x}"
         );
-        let reply =
-            client.call_expecting_success(op::GET_EPHEMERALS, &JuteWriter::new().write_string("/"));
+        let reply = client.call_expecting_success(op::GET_EPHEMERALS, &path_body("/"));
         assert_eq!(
             JuteReader(&reply.body).read_strings().len(),
             *ephemeral_count,

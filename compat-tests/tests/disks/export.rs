@@ -14,8 +14,8 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
-    AclEntry, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, create_request_body, op,
-    set_acl_body,
+    AclEntry, Client, EPHEMERAL_SEQUENTIAL, OPEN_ACL, create_body_with_acl, create_request_body,
+    op, path_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -56,12 +56,12 @@ fn create_test_znodes(server: &Server) {
     ] {
         client.create(path, data, 0);
     }
-    let null = JuteWriter::new()
-        .write_string("/app/null")
-        .write_buffer(None);
-    client.call_expecting_success(op::CREATE, &null.write_acl(OPEN_ACL).write_int(0));
+    client.call_expecting_success(
+        op::CREATE,
+        &create_body_with_acl("/app/null", None, OPEN_ACL, 0),
+    );
     let list: &[AclEntry<'_>] = &[(1, "world", "anyone"), (31, "ip", "127.0.0.1")];
-    client.call_expecting_success(op::SET_ACL, &set_acl_body("/app/a", list, -1));
+    client.set_acl("/app/a", list);
     client.close();
 }
 
@@ -327,7 +327,7 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
     };
     let cut = text.replace("/app/a-b\n", "/app/a-b\nstray\n");
     let quota = text.replace("/app", "/zookeeper");
-    let secret = JuteWriter::new().write_string("/other");
+    let secret = path_body("/other");
     let list: &[AclEntry<'_>] = &[(31, "digest", "bob:hash"), (1, "world", "anyone")];
     let mut client = Client::connect(server.address());
     client.call_expecting_success(op::SET_ACL, &secret.write_acl(list).write_int(-1));

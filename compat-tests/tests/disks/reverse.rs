@@ -21,8 +21,8 @@ use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
-    AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body,
-    set_data_body,
+    AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, auth_body, create_request_body, op,
+    path_body, set_acl_body, set_data_body, version_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -166,7 +166,7 @@ fn check_data_dir_round_trip(compression: &str, stop_mode: StopMode) -> Result<(
     let server = theirs.start()?;
     let mut client = Client::connect(server.address());
     client.create("/from-java", b"written by Apache", 0);
-    client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"again", -1));
+    client.set_data("/", b"again");
     client.create("/from-java/child-", b"", 2);
     client.close();
     server.kill();
@@ -293,15 +293,12 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     let all = |fields: JuteWriter| fields.write_acl(OPEN_ACL);
 
     // Data: present, empty, null, binary, long, replaced, and set to null later.
-    client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"root data", -1));
+    client.set_data("/", b"root data");
     client.create("/data", b"", 0);
     client.create("/data/empty", b"", 0);
     client.call_expecting_success(
         op::CREATE,
-        &all(JuteWriter::new()
-            .write_string("/data/null")
-            .write_buffer(None))
-        .write_int(0),
+        &all(path_body("/data/null").write_buffer(None)).write_int(0),
     );
     client.create("/data/binary", &(0..=255).collect::<Vec<u8>>(), 0);
     client.create("/data/long", &[b'x'; 100_000], 0);
@@ -314,10 +311,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     client.create("/data/gone", b"soon null", 0);
     client.call_expecting_success(
         op::SET_DATA,
-        &JuteWriter::new()
-            .write_string("/data/gone")
-            .write_buffer(None)
-            .write_int(0),
+        &path_body("/data/gone").write_buffer(None).write_int(0),
     );
 
     // Names: deep, unusual, and not ASCII.
@@ -347,12 +341,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         client.create("/kinds/sequence-", b"s", flags);
     }
     client.create("/kinds/", b"number only", 2);
-    let container = |path: &str| {
-        all(JuteWriter::new()
-            .write_string(path)
-            .write_buffer(Some(b"c")))
-        .write_int(4)
-    };
+    let container = |path: &str| all(path_body(path).write_buffer(Some(b"c"))).write_int(4);
     client.call_expecting_success(op::CREATE_CONTAINER, &container("/kinds/container"));
     client.create("/kinds/container/child", b"", 0);
     client.call_expecting_success(op::CREATE_CONTAINER, &container("/kinds/container-empty"));
@@ -361,19 +350,14 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         ("/kinds/ttl-max", 5, (1_i64 << 40) - 1),
         ("/kinds/ttl-sequence-", 6, 7_200_000),
     ] {
-        let fields = all(JuteWriter::new()
-            .write_string(path)
-            .write_buffer(Some(b"t")))
-        .write_int(flags)
-        .write_long(ttl);
+        let fields = all(path_body(path).write_buffer(Some(b"t")))
+            .write_int(flags)
+            .write_long(ttl);
         client.call_expecting_success(op::CREATE_TTL, &fields);
     }
 
     // ACLs.
-    let auth = JuteWriter::new()
-        .write_int(0)
-        .write_string("digest")
-        .write_buffer(Some(b"alice:secret"));
+    let auth = auth_body("digest", "alice:secret");
     client.call_expecting_success(op::AUTH, &auth);
     client.create("/acl", b"", 0);
     let lists: &[(&str, &[AclEntry<'_>])] = &[
@@ -397,12 +381,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         ("/acl/none", &[(0, "world", "anyone")]),
     ];
     for (path, acl) in lists {
-        let fields = JuteWriter::new()
-            .write_string(path)
-            .write_buffer(Some(b"a"))
-            .write_acl(acl)
-            .write_int(0);
-        client.call_expecting_success(op::CREATE, &fields);
+        client.create_with_acl(path, b"a", acl);
     }
     client.create("/acl/changed", b"", 0);
     let fields = set_acl_body("/acl/changed", &[(9, "world", "anyone")], 0);
@@ -421,10 +400,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     for index in 0..3 {
         client.create(&format!("/limited/n{index}"), b"1234567890", 0);
     }
-    client.call_expecting_success(
-        op::DELETE,
-        &JuteWriter::new().write_string("/limited/n1").write_int(-1),
-    );
+    client.delete("/limited/n1");
 
     // Failed requests use a zxid too.
     for (opcode, fields, error) in [
@@ -434,17 +410,10 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
             create_request_body("/no/such/parent", b"", 0),
             -101,
         ),
-        (
-            op::DELETE,
-            JuteWriter::new().write_string("/data").write_int(-1),
-            -111,
-        ),
+        (op::DELETE, version_body("/data", -1), -111),
         (
             op::SET_DATA,
-            JuteWriter::new()
-                .write_string("/data")
-                .write_buffer(None)
-                .write_int(99),
+            path_body("/data").write_buffer(None).write_int(99),
             -103,
         ),
     ] {
@@ -462,21 +431,13 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         .write_raw(&part(op::CREATE, &create_request_body("/multi/s-", b"", 2)).0)
         .write_raw(&part(op::CREATE, &create_request_body("/multi/s-", b"", 2)).0)
         .write_raw(&part(op::SET_DATA, &set_data_body("/multi", b"n", 0)).0)
-        .write_raw(
-            &part(
-                op::CHECK,
-                &JuteWriter::new().write_string("/multi").write_int(1),
-            )
-            .0,
-        )
+        .write_raw(&part(op::CHECK, &version_body("/multi", 1)).0)
         .write_raw(
             &part(
                 op::CREATE_TTL,
-                &all(JuteWriter::new()
-                    .write_string("/multi/ttl")
-                    .write_buffer(None))
-                .write_int(5)
-                .write_long(99_000_000),
+                &all(path_body("/multi/ttl").write_buffer(None))
+                    .write_int(5)
+                    .write_long(99_000_000),
             )
             .0,
         )
@@ -484,13 +445,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         .write_raw(&end.0);
     client.call_expecting_success(op::MULTI, &good);
     let bad = part(op::CREATE, &create_request_body("/multi/never", b"", 0))
-        .write_raw(
-            &part(
-                op::DELETE,
-                &JuteWriter::new().write_string("/multi").write_int(77),
-            )
-            .0,
-        )
+        .write_raw(&part(op::DELETE, &version_body("/multi", 77)).0)
         .write_raw(&end.0);
     client.call_expecting_success(op::MULTI, &bad);
 

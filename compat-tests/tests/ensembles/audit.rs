@@ -11,8 +11,9 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    CONTAINER, Client, EPHEMERAL, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, SEQUENTIAL,
-    SEQUENTIAL_WITH_TTL, create_request_body, new_session_request, op, set_acl_body, set_data_body,
+    AUTH_XID, CONTAINER, Client, EPHEMERAL, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, SEQUENTIAL,
+    SEQUENTIAL_WITH_TTL, auth_body, create_request_body, new_session_request, op, set_acl_body,
+    set_data_body, version_body,
 };
 
 /// The audit log configuration suggested in ZooKeeper's logback.xml.
@@ -102,12 +103,9 @@ fn collect_audit_logs(kind: ServerKind) -> Result<BTreeMap<&'static str, Vec<Str
 }
 
 fn authenticate(client: &mut Client, scheme: &str, credentials: &str) {
-    let packet = JuteWriter::new()
-        .write_int(0)
-        .write_string(scheme)
-        .write_string(credentials);
+    let packet = auth_body(scheme, credentials);
     assert_eq!(
-        client.call_with_xid(-4, op::AUTH, &packet).error,
+        client.call_with_xid(AUTH_XID, op::AUTH, &packet).error,
         0,
         "{credentials}"
     );
@@ -183,11 +181,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
         0
     );
 
-    let delete = |name: &str, version| {
-        JuteWriter::new()
-            .write_string(&path(name))
-            .write_int(version)
-    };
+    let delete = |name: &str, version| version_body(&path(name), version);
     client.call_expecting_success(op::DELETE, &delete("plain2", -1));
     assert_ne!(client.call(op::DELETE, &delete("plain2", -1)).error, 0);
     assert_ne!(client.call(op::DELETE, &delete("plain", 77)).error, 0);
@@ -230,7 +224,7 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
 
     // Reads and other requests that change nothing.
     client.get(&path("plain"));
-    client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string(base_path));
+    client.sync(base_path);
 
     // More identities.
     authenticate(&mut client, "digest", "bob:secret");
@@ -278,10 +272,7 @@ fn wait_for_container_and_ttl_deletion(ensemble: &Ensemble) {
         &create_request_body("/box", b"", CONTAINER),
     );
     client.create("/box/child", b"", 0);
-    client.call_expecting_success(
-        op::DELETE,
-        &JuteWriter::new().write_string("/box/child").write_int(-1),
-    );
+    client.delete("/box/child");
     // One at a time, so that the order in the audit log is fixed.
     wait_for("the container to be reaped", || {
         client.get("/box").is_none().then_some(())

@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use compat_tests::cache;
+use compat_tests::cluster_command::connect;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::http::{HttpResponse, send_raw_request, send_request};
 use compat_tests::output::Capture as _;
@@ -19,7 +20,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_data_body,
+    Client, EPHEMERAL, SEQUENTIAL, auth_body, op, path_body, set_acl_body, set_data_body,
+    version_body,
 };
 use rustix::process::Signal;
 
@@ -131,22 +133,10 @@ fn start(access: &str) -> Result<(tempfile::TempDir, Server, ReservedPort), Skip
     Ok((home, server, port))
 }
 
-#[track_caller]
-fn create_znode(client: &mut Client, path: &str, data: &[u8], flags: i32) {
-    let made = client.call(op::CREATE, &create_request_body(path, data, flags));
-    assert_eq!(made.error, 0, "{path}");
-}
-
-/// Opens a session with a timeout long enough to outlast a slow browser test without sending pings.
-fn connect(server: &Server) -> Client {
-    Client::open_session(server.address(), 600_000).expect("complete the handshake")
-}
-
 /// Connects a client authenticated as `user`, given as `name:password`.
 fn connect_as(server: &Server, user: &str) -> Client {
-    let mut client = connect(server);
-    let credentials = JuteWriter::new().write_int(0).write_string("digest");
-    let credentials = credentials.write_buffer(Some(user.as_bytes()));
+    let mut client = connect(server.address());
+    let credentials = auth_body("digest", user);
     assert_eq!(client.call(op::AUTH, &credentials).error, 0);
     client
 }
@@ -154,12 +144,11 @@ fn connect_as(server: &Server, user: &str) -> Client {
 /// Creates `path` with an open ACL, then restricts it to its creator.
 #[track_caller]
 fn create_private_znode(client: &mut Client, path: &str, data: &[u8]) {
-    create_znode(client, path, data, 0);
-    let acl = JuteWriter::new()
-        .write_string(path)
-        .write_acl(&[(31, "auth", "")]);
+    client.create(path, data, 0);
     assert_eq!(
-        client.call(op::SET_ACL, &acl.write_int(-1)).error,
+        client
+            .call(op::SET_ACL, &set_acl_body(path, &[(31, "auth", "")], -1))
+            .error,
         0,
         "{path}"
     );
@@ -169,43 +158,38 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
     let prepare_workspace = prepare_workspace()?;
     let (browser, libraries) = cache::chromium_paths()?;
     let (home, server, port) = start("write")?;
-    let mut client = connect(&server);
-    create_znode(&mut client, "/app", b"", 0);
-    create_znode(
-        &mut client,
-        "/app/config",
-        b"{\"retries\": 12345678901234567890}",
-        0,
-    );
-    create_znode(&mut client, "/app/owned", b"", EPHEMERAL);
-    create_znode(&mut client, "/live", b"before", 0);
-    create_znode(&mut client, "/markup", b"", 0);
+    let mut client = connect(server.address());
+    client.create("/app", b"", 0);
+    client.create("/app/config", b"{\"retries\": 12345678901234567890}", 0);
+    client.create("/app/owned", b"", EPHEMERAL);
+    client.create("/live", b"before", 0);
+    client.create("/markup", b"", 0);
     let name = "/markup/<img src=x onerror=alert(1)>";
-    create_znode(
-        &mut client,
-        name,
-        "<script>alert(2)</script>\u{202e}".as_bytes(),
-        0,
-    );
-    create_znode(&mut client, "/crlf", b"a\r\nb\r\n", 0);
-    create_znode(&mut client, "/mixed", b"a\r\nb\rc\n", 0);
+    client.create(name, "<script>alert(2)</script>\u{202e}".as_bytes(), 0);
+    client.create("/crlf", b"a\r\nb\r\n", 0);
+    client.create("/mixed", b"a\r\nb\rc\n", 0);
     let gzip = hex::decode(GZIP_JSON_HEX).expect("valid hexadecimal");
-    create_znode(&mut client, "/gzip", &gzip, 0);
-    create_znode(&mut client, "/app/lock", b"", 0);
+    client.create("/gzip", &gzip, 0);
+    client.create("/app/lock", b"", 0);
     for name in ["/app/lock/z-", "/app/lock/a-"] {
-        create_znode(&mut client, name, b"", EPHEMERAL | SEQUENTIAL);
+        client.create(name, b"", EPHEMERAL | SEQUENTIAL);
     }
-    create_znode(&mut client, "/many", b"", 0);
+    client.create("/many", b"", 0);
     for number in 0..CHILD_COUNT {
-        create_znode(&mut client, &format!("/many/n-{number}"), b"", 0);
+        client.create(&format!("/many/n-{number}"), b"", 0);
     }
     let mut owner = connect_as(&server, "änn:pässword");
     create_private_znode(&mut owner, "/private", "only for änn".as_bytes());
-    create_znode(&mut client, "/locked", b"to be read", 0);
-    let acl = JuteWriter::new()
-        .write_string("/locked")
-        .write_acl(&[(1, "world", "anyone")]);
-    assert_eq!(client.call(op::SET_ACL, &acl.write_int(-1)).error, 0);
+    client.create("/locked", b"to be read", 0);
+    assert_eq!(
+        client
+            .call(
+                op::SET_ACL,
+                &set_acl_body("/locked", &[(1, "world", "anyone")], -1)
+            )
+            .error,
+        0
+    );
     for (path, data) in [
         ("/zookeeper/quota/app", ""),
         (
@@ -214,11 +198,11 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
         ),
         ("/zookeeper/quota/app/zookeeper_stats", "count=3,bytes=34"),
     ] {
-        create_znode(&mut client, path, data.as_bytes(), 0);
+        client.create(path, data.as_bytes(), 0);
     }
 
     connect_as(&server, "<img src=x onerror=alert(3)>:secret").close();
-    let watch = |path| JuteWriter::new().write_string(path);
+    let watch = |path| path_body(path);
     owner.call_expecting_success(op::ADD_WATCH, &watch("/gzip").write_int(0));
     owner.call_expecting_success(op::ADD_WATCH, &watch("/markup").write_int(1));
     owner.call(op::EXISTS, &watch("/absent").write_bool(true));
@@ -275,7 +259,7 @@ fn every_page_says_that_its_member_is_not_serving() -> Result<(), SkipReason> {
     ensemble.set_config_value(1, "admin.serverPort", &port.number().to_string());
     ensemble.start_all()?;
     let mut client = Client::connect(ensemble.client_address(1));
-    create_znode(&mut client, "/setting", b"value", 0);
+    client.create("/setting", b"value", 0);
     client.close();
     let mut visit = Command::new("node")
         .arg(workspace.path().join("stale.js"))
@@ -321,7 +305,7 @@ fn console_enforces_acls() -> Result<(), SkipReason> {
     let (_home, server, port) = start("write")?;
     let mut ann = connect_as(&server, "ann:secret");
     create_private_znode(&mut ann, "/ann", b"hidden");
-    create_znode(&mut ann, "/ann/needle", b"", 0);
+    ann.create("/ann/needle", b"", 0);
 
     for what in ["znode?path=/ann", "children?path=/ann"] {
         assert_eq!(get(&port, HOST_HEADER, what).status, 403, "{what}");
@@ -389,9 +373,9 @@ fn console_enforces_acls() -> Result<(), SkipReason> {
 fn recursive_delete_keeps_to_its_preview() -> Result<(), SkipReason> {
     let (_home, server, port) = start("write")?;
     let mut ann = connect_as(&server, "ann:secret");
-    create_znode(&mut ann, "/tree", b"12345", 0);
+    ann.create("/tree", b"12345", 0);
     create_private_znode(&mut ann, "/tree/private", b"");
-    create_znode(&mut ann, "/tree/private/hidden", b"", EPHEMERAL);
+    ann.create("/tree/private/hidden", b"", EPHEMERAL);
     let preview = |headers| get(&port, headers, "subtree?path=/tree").parse_json();
     let counts = |headers| {
         let preview = preview(headers);
@@ -410,7 +394,7 @@ fn recursive_delete_keeps_to_its_preview() -> Result<(), SkipReason> {
         refused.contains("has children: /tree/private\""),
         "{refused}"
     );
-    create_znode(&mut ann, "/tree/new", b"", 0);
+    ann.create("/tree/new", b"", 0);
     let refused = delete(AUTHENTICATED_HEADERS, &zxid);
     assert!(
         refused.contains("after the preview: /tree/new"),
@@ -437,20 +421,11 @@ fn history_of_deleted_znodes_needs_a_known_acl() -> Result<(), SkipReason> {
         .with_config("admin.snapshot.enabled", "true");
     let server = setup.start()?;
     let mut ann = connect_as(&server, "ann:secret");
-    create_znode(&mut ann, "/public", b"", 0);
-    create_znode(&mut ann, "/private/child", b"", 0);
+    ann.create("/public", b"", 0);
+    ann.create("/private/child", b"", 0);
     for path in ["/purged", "/public", "/private/child"] {
-        ann.call_expecting_success(
-            op::SET_DATA,
-            &JuteWriter::new()
-                .write_string(path)
-                .write_string("new")
-                .write_int(-1),
-        );
-        ann.call_expecting_success(
-            op::DELETE,
-            &JuteWriter::new().write_string(path).write_int(-1),
-        );
+        ann.set_data(path, b"new");
+        ann.call_expecting_success(op::DELETE, &version_body(path, -1));
     }
     let total = |headers, path| {
         get(&port, headers, &format!("history?path={path}")).parse_json()["total"].clone()

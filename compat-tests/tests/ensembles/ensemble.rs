@@ -13,7 +13,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::service;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, new_session_request, op};
+use compat_tests::wire::{Client, create_request_body, new_session_request, op};
 
 /// The per-server connection timeout during failover.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -271,7 +271,7 @@ fn check_writes_on_all_members(ensemble: &Ensemble, written: &[WriterProgress]) 
 #[track_caller]
 fn check_writes_on_member(ensemble: &Ensemble, sid: ServerId, written: &[WriterProgress]) {
     let mut client = Client::connect(ensemble.client_address(sid));
-    client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+    client.sync("/");
     for written in written {
         written.assert_writes_present(&mut client);
     }

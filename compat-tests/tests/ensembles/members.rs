@@ -17,7 +17,7 @@ use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, Connection, EPHEMERAL, EPHEMERAL_ON_LOCAL_SESSION, JuteWriter, NOT_READ_ONLY, OPEN_ACL,
     ReceiveResult, WAIT_TIMEOUT, connect_request, create_request_body, new_session_request, op,
-    session_password, set_watches_request_body,
+    path_body, session_password, set_watches_request_body, version_body,
 };
 
 const NOT_SERVING_RESPONSE: &str = "This ZooKeeper instance is not currently serving requests\n";
@@ -225,8 +225,8 @@ fn operation_counts(server: &Server) -> BTreeMap<String, u64> {
 
 /// Sends every client operation, including some that fail.
 fn send_each_operation(client: &mut Client) {
-    let path = |path: &str| JuteWriter::new().write_string(path);
-    let at = |path: &str, version| JuteWriter::new().write_string(path).write_int(version);
+    let path = |path: &str| path_body(path);
+    let at = |path: &str, version| version_body(path, version);
     let part = |op| JuteWriter::new().write_multi_header(op);
     let end = |parts: JuteWriter| parts.write_multi_end();
     let check = |path: &str| end(part(op::CHECK).write_string(path).write_int(-1));
@@ -419,12 +419,9 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
         let reply = client.call(op::CREATE, &create_request_body("/new", b"", flags));
         assert_eq!(reply.error, NOT_READ_ONLY);
     }
-    let reply = client.call(op::SYNC, &JuteWriter::new().write_string("/"));
+    let reply = client.call(op::SYNC, &path_body("/"));
     assert_eq!(reply.error, NOT_READ_ONLY);
-    client.call_expecting_success(
-        op::EXISTS,
-        &JuteWriter::new().write_string("/node").write_bool(true),
-    );
+    client.watch(op::EXISTS, "/node");
 
     ensemble.start(2)?;
     assert!(
@@ -581,7 +578,7 @@ fn check_local_session_upgrade(plan: &EnsembleBuilder) -> Result<(), SkipReason>
         assert_eq!(stat.ephemeral_owner, session);
         client.close();
         let mut client = Client::connect(ensemble.client_address(other));
-        client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+        client.sync("/");
         assert!(
             client.get(&mine).is_none(),
             "{mine} has outlived its session"

@@ -208,10 +208,6 @@ fn start_oxkeeper(work_dir: &Path) -> Result<(Ensemble, String, Vec<ReservedPort
     Ok((ensemble, jobs, ports))
 }
 
-fn set_data(client: &mut Client, path: &str, data: &[u8]) {
-    client.call_expecting_success(op::SET_DATA, &set_data_body(path, data, -1));
-}
-
 /// Runs a workload on the ensemble that exercises every metric.
 fn generate_activity(ensemble: &Ensemble) {
     for sid in ensemble.server_ids() {
@@ -363,7 +359,7 @@ fn a_slow_request_is_logged_with_its_stage() -> Result<(), SkipReason> {
         ensemble.resume(learner);
     }
     assert_eq!(client.receive_reply().expect("receive a reply").error, 0);
-    set_data(&mut client, "/config", b"y");
+    client.set_data("/config", b"y");
     let line = wait_for("the slow write in the log", || {
         let log = ensemble.read_log(leader);
         let line = log

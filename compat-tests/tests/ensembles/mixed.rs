@@ -13,7 +13,7 @@ use compat_tests::service;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::synchronization::{self, SyncMethod};
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, create_request_body, op, version_body};
 use ox_check::TxnChange;
 
 /// A test function for a mixed ensemble. Its arguments are the server implementations of the leader
@@ -164,9 +164,7 @@ fn delete_children(ensemble: &Ensemble, sid: ServerId, parent_path: &str, count:
     for index in 0..count {
         client.send(
             op::DELETE,
-            &JuteWriter::new()
-                .write_string(&format!("{parent_path}/{index}"))
-                .write_int(0),
+            &version_body(&format!("{parent_path}/{index}"), 0),
         );
     }
     client.expect_replies(count);

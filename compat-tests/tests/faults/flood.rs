@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::wait_for;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, op, set_data_body};
 
 pub(crate) const FLOOD_PATH: &str = "/flood";
 
@@ -96,7 +96,8 @@ impl FloodState {
 
     fn write_until_disconnected(&self, mut client: Client) {
         self.connections.fetch_add(1, Ordering::Relaxed);
-        let (write, mut in_flight, mut was_saturated) = (set_data_body(FLOOD_PATH, 1), 0, false);
+        let (write, mut in_flight, mut was_saturated) =
+            (set_data_body(FLOOD_PATH, &vec![0; 1], -1), 0, false);
         // A burst delays responses, and must not trigger the next burst.
         let (mut answered, mut is_recovering) = (Instant::now(), false);
         while !self.is_stopped.load(Ordering::Relaxed) {
@@ -132,10 +133,4 @@ impl FloodState {
             in_flight -= 1;
         }
     }
-}
-
-/// Returns the body of a setData request with `length` bytes of data.
-pub(crate) fn set_data_body(path: &str, length: usize) -> JuteWriter {
-    let body = JuteWriter::new().write_string(path);
-    body.write_buffer(Some(&vec![0; length])).write_int(-1)
 }

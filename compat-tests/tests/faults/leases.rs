@@ -12,9 +12,9 @@ use compat_tests::http::run_curl;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, ReceiveResult, op};
+use compat_tests::wire::{Client, ReceiveResult, op, read_body, set_data_body};
 
-use crate::faults::flood::{FLOOD_PATH, WriteFlood, set_data_body};
+use crate::faults::flood::{FLOOD_PATH, WriteFlood};
 use crate::faults::slow::{LOG_THREAD, stall_disk};
 
 const SESSION_TIMEOUT_MS: u16 = 9_000;
@@ -91,14 +91,14 @@ pub(crate) fn leases_with_full_queues() -> Result<(), SkipReason> {
     let expiry = earliest_expiry();
     ensemble.pause(leader);
     for _ in 0..20 {
-        slow_reader.send(
-            op::GET_DATA,
-            &JuteWriter::new().write_string("/large").write_bool(false),
-        );
+        slow_reader.send(op::GET_DATA, &read_body("/large", false));
     }
     flood.wait_until_saturated();
     for (_, length, client) in &mut clients[1..] {
-        client.send(op::SET_DATA, &set_data_body(FLOOD_PATH, *length));
+        client.send(
+            op::SET_DATA,
+            &set_data_body(FLOOD_PATH, &vec![0; *length], -1),
+        );
     }
 
     let mut open = Vec::new();

@@ -8,7 +8,7 @@ use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, JuteReader, create_request_body, op, read_body};
 
 use crate::faults::slow::{LOG_THREAD, stall_disk};
 
@@ -92,10 +92,7 @@ fn assert_session_order(server: &Server, log_thread: &str, home: &Path) {
     let mut second = second.expect("the handshake does not wait for the disk");
     assert_eq!(second.timeout_ms, SESSION_TIMEOUT_MS);
     second.continue_xids_from(first.next_xid());
-    second.send(
-        op::GET_CHILDREN,
-        &JuteWriter::new().write_string("/lock").write_bool(false),
-    );
+    second.send(op::GET_CHILDREN, &read_body("/lock", false));
     // The pings arrive behind a request that exceeds the connection's buffer.
     second.send(op::CREATE, &create_request_body("/large", &[1; 100_000], 0));
     let started = Instant::now();

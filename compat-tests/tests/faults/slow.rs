@@ -11,7 +11,7 @@ use compat_tests::faults::seeded_rng;
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
+use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -184,8 +184,7 @@ pub(crate) fn clock_jumps() -> Result<(), SkipReason> {
             client.call(op::PING, &JuteWriter::new());
             std::thread::sleep(Duration::from_millis(100));
         }
-        let set = set_data_body("/n", b"x", -1);
-        let reply = client.call_expecting_success(op::SET_DATA, &set);
+        let reply = client.set_data("/n", b"x");
         assert!(zxid < reply.zxid, "zxids must increase");
         zxid = reply.zxid;
         let (_, stat) = client.get("/n").expect("the znode exists");

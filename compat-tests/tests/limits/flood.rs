@@ -18,8 +18,7 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, WAIT_TIMEOUT, connect_request, new_session_request, op, session_password,
-    set_data_body,
+    Client, WAIT_TIMEOUT, connect_request, new_session_request, session_password,
 };
 use rustix::net::sockopt::set_socket_linger;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -122,8 +121,7 @@ fn measure_max_latencies(
         }
         slowest = slowest.max(sent.elapsed());
         let sent = Instant::now();
-        let set = set_data_body("/", b"x", -1);
-        clients[0].call_expecting_success(op::SET_DATA, &set);
+        clients[0].set_data("/", b"x");
         slowest_write = slowest_write.max(sent.elapsed());
         // Pace the pings, so that they do not become a flood themselves.
         thread::sleep(Duration::from_millis(20));
@@ -158,7 +156,7 @@ fn check_sessions_survive_flood(server: &Server, clients: &mut [Client], flood: 
     ));
     suite::check_latency("a ping", slowest, SESSION_TIMEOUT / 3);
     for client in clients {
-        client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+        client.sync("/");
     }
 }
 

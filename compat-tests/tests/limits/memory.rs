@@ -28,10 +28,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
     ]
 }
 
-fn delete_body(path: &str) -> JuteWriter {
-    JuteWriter::new().write_string(path).write_int(-1)
-}
-
 /// Sends the requests in pipelined batches, and asserts that they succeed.
 fn send_all(client: &mut Client, opcode: i32, mut bodies: impl Iterator<Item = JuteWriter>) {
     loop {

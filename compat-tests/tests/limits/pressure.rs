@@ -21,8 +21,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_from, create_request_body,
-    encode_request, new_session_request, op, set_data_body,
+    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, add_watch_body, connect_from,
+    create_request_body, encode_request, new_session_request, op, read_body, set_data_body,
 };
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -293,8 +293,7 @@ impl WellBehavedClient {
             while !stopped.load(Ordering::Relaxed) {
                 let started = Instant::now();
                 if served.replies % 4 == 0 {
-                    let set = set_data_body("/bystander", b"x", -1);
-                    client.call_expecting_success(op::SET_DATA, &set);
+                    client.set_data("/bystander", b"x");
                 } else {
                     client.get("/bystander");
                 }
@@ -334,13 +333,7 @@ impl WellBehavedClient {
 fn a_client_that_never_reads_its_replies() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let requests: Vec<u8> = (0..100)
-        .flat_map(|xid| {
-            encode_request(
-                xid,
-                op::GET_DATA,
-                &JuteWriter::new().write_string("/big").write_bool(false),
-            )
-        })
+        .flat_map(|xid| encode_request(xid, op::GET_DATA, &read_body("/big", false)))
         .collect();
     let mut clients: Vec<Client> = (0..8)
         .map(|_| Client::connect(stressed.server.address()))
@@ -369,10 +362,7 @@ fn a_client_that_never_reads_its_events() -> Result<(), SkipReason> {
     let mut watchers: Vec<Client> = (0..4)
         .map(|_| {
             let mut client = Client::connect(stressed.server.address());
-            client.call_expecting_success(
-                op::ADD_WATCH,
-                &JuteWriter::new().write_string("/").write_int(1),
-            );
+            client.call_expecting_success(op::ADD_WATCH, &add_watch_body("/", 1));
             client
         })
         .collect();
@@ -418,7 +408,7 @@ fn hundreds_of_clients_that_never_read() -> Result<(), SkipReason> {
 /// Checks that memory usage stays bounded as in `hundreds_of_clients_that_never_read`, but with the reads
 /// queued behind writes, so that they go through the request processor.
 fn hundreds_of_clients_that_write_and_never_read() -> Result<(), SkipReason> {
-    let get = JuteWriter::new().write_string("/big").write_bool(false);
+    let get = read_body("/big", false);
     let set = set_data_body("/", b"x", -1);
     let requests = (0..20).flat_map(|xid| {
         let write = encode_request(2 * xid, op::SET_DATA, &set);
@@ -457,7 +447,7 @@ fn hundreds_of_clients_that_read_different_znodes() -> Result<(), SkipReason> {
 
 /// Returns more reads of `/big` than a socket has room to answer.
 fn reads_that_fill_the_socket() -> Vec<u8> {
-    let get = JuteWriter::new().write_string("/big").write_bool(false);
+    let get = read_body("/big", false);
     let reads = (0..20).flat_map(|xid| encode_request(xid, op::GET_DATA, &get));
     reads.collect()
 }
@@ -471,7 +461,7 @@ fn hundreds_of_versions_with_two_stalled_clients_each() -> Result<(), SkipReason
     let (mut client, mut stalled) = (Client::connect(stressed.server.address()), Vec::new());
     for version in (0..=u8::MAX).chain(0..50) {
         let data = vec![version; 1_000_000];
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/big", &data, -1));
+        client.set_data("/big", &data);
         stalled.push(connect_stalled_clients(
             &stressed,
             2,
@@ -538,7 +528,7 @@ fn run_many_clients(description: &str, bytes: &[u8]) -> Result<(), SkipReason> {
     stressed.growth = MAX_MEMORY_GROWTH_WITH_MANY_CLIENTS_BYTES;
     let clients = connect_stalled_clients(&stressed, 400, bytes);
     let mut reader = Client::connect(stressed.server.address());
-    let get = JuteWriter::new().write_string("/big").write_bool(false);
+    let get = read_body("/big", false);
     let started = Instant::now();
     for _ in 0..3 {
         reader.send(op::GET_DATA, &get);
@@ -597,9 +587,7 @@ fn a_burst_of_events_for_clients_that_read() -> Result<(), SkipReason> {
     let watchers: Vec<_> = (0..4)
         .map(|_| {
             let mut watcher = Client::connect(address);
-            pipeline(&mut watcher, op::EXISTS, &|n| {
-                JuteWriter::new().write_string(&path(n)).write_bool(true)
-            });
+            pipeline(&mut watcher, op::EXISTS, &|n| read_body(&path(n), true));
             std::thread::spawn(move || {
                 let paths = (0..ZNODE_COUNT).map(|_| watcher.receive_event().path);
                 let mut paths: Vec<_> = paths.collect();
@@ -622,11 +610,7 @@ fn a_burst_of_events_for_clients_that_read() -> Result<(), SkipReason> {
 fn clients_that_send_a_byte_at_a_time() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut bytes = new_session_request(30_000);
-    bytes.extend(encode_request(
-        1,
-        op::EXISTS,
-        &JuteWriter::new().write_string("/").write_bool(false),
-    ));
+    bytes.extend(encode_request(1, op::EXISTS, &read_body("/", false)));
     bytes.extend(encode_request(2, op::PING, &JuteWriter::new()));
     let mut connections: Vec<Connection> = (0..200)
         .map(|_| Connection::open(stressed.server.address()).expect("connect to the server"))
@@ -802,11 +786,7 @@ fn requests_with_flipped_bits() -> Result<(), SkipReason> {
         new_session_request(30_000),
         encode_request(1, op::CREATE, &create_request_body("/flipped", b"data", 0)),
         encode_request(2, op::SET_DATA, &set_data_body("/flipped", b"d", -1)),
-        encode_request(
-            3,
-            op::GET_CHILDREN2,
-            &JuteWriter::new().write_string("/flipped").write_bool(true),
-        ),
+        encode_request(3, op::GET_CHILDREN2, &read_body("/flipped", true)),
         encode_request(
             4,
             op::MULTI,

@@ -13,7 +13,7 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, JuteWriter, THROTTLED, create_request_body, encode_request, op, set_data_body,
+    Client, THROTTLED, create_request_body, encode_request, op, read_body, set_data_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -156,7 +156,7 @@ fn subtree_rate_limit_is_enforced() -> Result<(), SkipReason> {
     let mut client =
         Client::resume_session(server.address(), 0, 12_000).expect("complete the handshake");
     client.create("/fast", b"", 0);
-    let exists = |path: &str| JuteWriter::new().write_string(path).write_bool(false);
+    let exists = |path: &str| read_body(path, false);
     // Send them in one write, because requests that are read later have already waited and may
     // pass.
     let ten = (100..110).map(|xid| encode_request(xid, op::EXISTS, &exists("/slow")));

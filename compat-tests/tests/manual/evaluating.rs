@@ -1,7 +1,7 @@
 //! Evaluates Oxkeeper beside an Apache ZooKeeper ensemble, and then on a canary.
 
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, op, set_data_body};
+use compat_tests::wire::Client;
 use ox_launch::WAIT_TIMEOUT;
 
 use super::host::Host;
@@ -57,7 +57,7 @@ fn interrupt_after_traffic(host: &Host, command: &str) {
     process.wait_for_log("following server.");
     let mut client = Client::connect(host.address);
     for _ in 0..500 {
-        client.call_expecting_success(op::SET_DATA, &set_data_body(ZNODE, b"busy", -1));
+        client.set_data(ZNODE, b"busy");
         assert!(client.get(ZNODE).is_some());
     }
     host.run("kill -INT $(cat /tmp/pid)");

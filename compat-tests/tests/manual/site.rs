@@ -5,7 +5,7 @@ use std::fs;
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::Client;
 
 use super::host::Host;
 
@@ -74,8 +74,7 @@ impl Site {
             client.create("/app", b"", 0);
             client.create(ZNODE, b"", 0);
         }
-        let body = set_data_body(ZNODE, value.as_bytes(), -1);
-        let zxid = client.call_expecting_success(op::SET_DATA, &body).zxid;
+        let zxid = client.set_data(ZNODE, value.as_bytes()).zxid;
         client.close();
         self.assert_serves(value);
         zxid
@@ -94,7 +93,7 @@ impl Site {
 pub(super) fn assert_serves(host: &Host, value: &str) {
     host.wait_until_serving();
     let mut client = Client::connect(host.address);
-    client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+    client.sync("/");
     let data = client.get(ZNODE).and_then(|(data, _)| data);
     let data = data.as_deref().map(String::from_utf8_lossy);
     assert_eq!(data.as_deref(), Some(value), "{}", host.address);

@@ -13,7 +13,7 @@ use compat_tests::output::CommandOutput;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL, op, set_data_body};
+use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::tables::{Row, Situation};
@@ -39,7 +39,7 @@ impl<'a> Installation<'a> {
         for path in ["/app", "/app/config", "/app/lock"] {
             client.create(path, b"1", 0);
         }
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/app/config", b"2", -1));
+        client.set_data("/app/config", b"2");
         client.create("/app/lock/lock-", b"", EPHEMERAL_SEQUENTIAL);
         ensemble.wait_for_same_zxid();
         if situation != Situation::Standalone {

@@ -6,7 +6,8 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    AUTH_XID, Client, JuteReader, JuteWriter, encode_request, op, set_data_body,
+    AUTH_XID, Client, JuteReader, JuteWriter, auth_body, create_body_with_acl, encode_request, op,
+    path_body,
 };
 
 const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
@@ -82,15 +83,14 @@ fn who_am_i(client: &mut Client) -> String {
 
 /// Creates a znode with this ACL, and returns the error or the ACL that the server has stored.
 fn create_znode_with_acl(client: &mut Client, path: &str, scheme: &str, id: &str) -> String {
-    let body = JuteWriter::new().write_string(path).write_buffer(None);
     let reply = client.call(
         op::CREATE,
-        &body.write_acl(&[(31, scheme, id)]).write_int(0),
+        &create_body_with_acl(path, None, &[(31, scheme, id)], 0),
     );
     if reply.error != 0 {
         return format!("acl {scheme}:{id}: {}", reply.error);
     }
-    let acl = client.call(op::GET_ACL, &JuteWriter::new().write_string(path));
+    let acl = client.call(op::GET_ACL, &path_body(path));
     match acl.error {
         0 => format!("acl {scheme}:{id}: {:?}", JuteReader(&acl.body).read_acl()),
         error => format!("acl {scheme}:{id}: created, getACL failed with {error}"),
@@ -104,10 +104,7 @@ fn probe_key_provider(address: SocketAddr) -> Vec<String> {
         Some(b"anything"),
     )];
     let mut client = Client::connect(address);
-    let packet = JuteWriter::new()
-        .write_int(0)
-        .write_string("key")
-        .write_buffer(Some(b"1"));
+    let packet = auth_body("key", "1");
     client.call_with_xid(AUTH_XID, op::AUTH, &packet);
     for (path, scheme, id) in [
         ("/a", "auth", ""),
@@ -126,8 +123,7 @@ fn probe_key_provider(address: SocketAddr) -> Vec<String> {
         (b"abc", &[b"1"]),
         (b"", &[b"1"]),
     ] {
-        let body = set_data_body("/key", key, -1);
-        client.call_expecting_success(op::SET_DATA, &body);
+        client.set_data("/key", key);
         for one in credentials {
             printed.push(authenticate_and_list_identities(address, "key", Some(one)));
         }
@@ -143,10 +139,7 @@ fn probe_ensemble_provider(address: SocketAddr) -> Vec<String> {
         .map(|name| authenticate_and_list_identities(address, "ensemble", name))
         .collect();
     let mut client = Client::connect(address);
-    let packet = JuteWriter::new()
-        .write_int(0)
-        .write_string("ensemble")
-        .write_buffer(Some(b"alpha"));
+    let packet = auth_body("ensemble", "alpha");
     client.call_with_xid(AUTH_XID, op::AUTH, &packet);
     printed.push(create_znode_with_acl(&mut client, "/a", "auth", ""));
     printed.push(create_znode_with_acl(

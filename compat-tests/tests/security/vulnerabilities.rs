@@ -17,7 +17,7 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
     ALL_PERMISSIONS, AUTH_XID, AclEntry, Client, JuteReader, JuteWriter, NO_AUTH, OPEN_ACL,
-    READ_PERMISSION, RECURSIVE_WATCH, op, set_acl_body,
+    READ_PERMISSION, RECURSIVE_WATCH, add_watch_body, auth_body, op, path_body, version_body,
 };
 use tempfile::TempDir;
 
@@ -63,27 +63,9 @@ fn start_with_admin_server(port: &ReservedPort) -> Result<(TempDir, Server), Ski
 
 fn connect_as_owner(server: &Server) -> Client {
     let mut client = Client::connect(server.address());
-    let packet = JuteWriter::new()
-        .write_int(0)
-        .write_string("digest")
-        .write_string("owner:secret");
+    let packet = auth_body("digest", "owner:secret");
     assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &packet).error, 0);
     client
-}
-
-fn set_acl(client: &mut Client, path: &str, acl: &[AclEntry<'_>]) {
-    client.call_expecting_success(op::SET_ACL, &set_acl_body(path, acl, -1));
-}
-
-fn create_znode(client: &mut Client, path: &str, acl: &[AclEntry<'_>]) {
-    client.call_expecting_success(
-        op::CREATE,
-        &JuteWriter::new()
-            .write_string(path)
-            .write_string("")
-            .write_acl(acl)
-            .write_int(0),
-    );
 }
 
 const SNAPSHOT_REQUEST: (&str, &str) = ("GET", "/commands/snapshot?streaming=false");
@@ -100,8 +82,7 @@ fn cve_2025_58457_snapshot_and_restore_need_every_permission() -> Result<(), Ski
     let (_home, server) = start_with_admin_server(&port)?;
     let mut owner = connect_as_owner(&server);
     for permissions in 1..ALL_PERMISSIONS {
-        set_acl(
-            &mut owner,
+        owner.set_acl(
             "/",
             &[CREATOR_ONLY_ACL[0], (permissions, "ip", "127.0.0.1")],
         );
@@ -113,7 +94,7 @@ fn cve_2025_58457_snapshot_and_restore_need_every_permission() -> Result<(), Ski
             );
         }
     }
-    set_acl(&mut owner, "/", &[(ALL_PERMISSIONS, "ip", "127.0.0.1")]);
+    owner.set_acl("/", &[(ALL_PERMISSIONS, "ip", "127.0.0.1")]);
     assert_eq!(fetch_http_status(&port, SNAPSHOT_REQUEST, ""), 200);
     Ok(())
 }
@@ -123,8 +104,7 @@ fn cve_2024_51504_forwarded_header_is_ignored() -> Result<(), SkipReason> {
     let (_home, server) = start_with_admin_server(&port)?;
     let mut owner = connect_as_owner(&server);
     for (allowed, expected) in [("127.0.0.9", 403), ("127.0.0.1", 200)] {
-        set_acl(
-            &mut owner,
+        owner.set_acl(
             "/",
             &[CREATOR_ONLY_ACL[0], (ALL_PERMISSIONS, "ip", allowed)],
         );
@@ -147,34 +127,20 @@ fn cve_2024_51504_forwarded_header_is_ignored() -> Result<(), SkipReason> {
 fn cve_2024_23944_watches_require_read_permission() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
-    create_znode(&mut owner, "/closed-later", OPEN_ACL);
+    owner.create_with_acl("/closed-later", b"", OPEN_ACL);
     let mut watchers = [(); 2].map(|()| Client::connect(server.address()));
-    watchers[0].call_expecting_success(
-        op::ADD_WATCH,
-        &JuteWriter::new()
-            .write_string("/")
-            .write_int(RECURSIVE_WATCH),
-    );
+    watchers[0].call_expecting_success(op::ADD_WATCH, &add_watch_body("/", RECURSIVE_WATCH));
     let no_others = (0..4).fold(JuteWriter::new().write_long(0), |fields, _| {
         fields.write_strings(&[])
     });
     watchers[1].call_expecting_success(op::SET_WATCHES2, &no_others.write_strings(&["/"]));
-    set_acl(&mut owner, "/closed-later", CREATOR_ONLY_ACL);
-    create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);
+    owner.set_acl("/closed-later", CREATOR_ONLY_ACL);
+    owner.create_with_acl("/closed", b"", CREATOR_ONLY_ACL);
     for path in ["/closed", "/closed-later"] {
-        owner.call_expecting_success(
-            op::SET_DATA,
-            &JuteWriter::new()
-                .write_string(path)
-                .write_string("new")
-                .write_int(-1),
-        );
-        owner.call_expecting_success(
-            op::DELETE,
-            &JuteWriter::new().write_string(path).write_int(-1),
-        );
+        owner.set_data(path, b"new");
+        owner.call_expecting_success(op::DELETE, &version_body(path, -1));
     }
-    create_znode(&mut owner, "/open", OPEN_ACL);
+    owner.create_with_acl("/open", b"", OPEN_ACL);
     for mut watcher in watchers {
         assert_eq!(watcher.receive_event().path, "/open");
     }
@@ -184,17 +150,16 @@ fn cve_2024_23944_watches_require_read_permission() -> Result<(), SkipReason> {
 fn cve_2019_0201_acl_hashes_require_admin_permission() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let (mut owner, mut other) = (connect_as_owner(&server), Client::connect(server.address()));
-    create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);
-    create_znode(
-        &mut owner,
+    owner.create_with_acl("/closed", b"", CREATOR_ONLY_ACL);
+    owner.create_with_acl(
         "/readable",
+        b"",
         &[CREATOR_ONLY_ACL[0], (READ_PERMISSION, "world", "anyone")],
     );
-    let closed = other.call(op::GET_ACL, &JuteWriter::new().write_string("/closed"));
+    let closed = other.call(op::GET_ACL, &path_body("/closed"));
     assert_eq!((closed.error, closed.body.len()), (NO_AUTH, 0));
     let shown = |client: &mut Client| {
-        let reply = client
-            .call_expecting_success(op::GET_ACL, &JuteWriter::new().write_string("/readable"));
+        let reply = client.call_expecting_success(op::GET_ACL, &path_body("/readable"));
         JuteReader(&reply.body).read_acl().remove(0).2
     };
     assert_eq!(shown(&mut other), "owner:x");

@@ -10,7 +10,7 @@ use compat_tests::jvm;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{AUTH_XID, Client, auth_body, create_request_body, op};
 use ox_launch::Process;
 
 use super::{MAIN_CLASS, create_stand_in, real_java_home, run, temporary_dir, write_file};
@@ -128,8 +128,7 @@ impl Installation {
 
 fn log_in(server: &Server) -> Client {
     let mut client = Client::connect(server.address());
-    let packet = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_with_xid(-4, op::AUTH, &packet.write_string("ann:secret"));
+    client.call_with_xid(AUTH_XID, op::AUTH, &auth_body("digest", "ann:secret"));
     client
 }
 

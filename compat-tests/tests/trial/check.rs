@@ -12,7 +12,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{ANN_DIGEST, Client, PERSISTENT_WITH_TTL, create_request_body, op};
 
-use super::{create_with_acl, run, setup, temporary_dir, write_file};
+use super::{run, setup, temporary_dir, write_file};
 
 fn create_ttl_node(client: &mut Client, path: &str) {
     let body = create_request_body(path, b"", PERSISTENT_WITH_TTL).write_long(3_600_000);
@@ -96,7 +96,7 @@ pub(super) fn check_blocks_an_edited_configuration() -> Result<(), SkipReason> {
         )
         .start()?;
     let mut client = Client::connect(server.address());
-    create_with_acl(&mut client, "/kafka", "sasl", "kafka");
+    client.create_with_acl("/kafka", b"restricted", &[(31, "sasl", "kafka")]);
     client.close();
     let base = fs::read_to_string(dir.join("zoo.cfg")).expect("read zoo.cfg");
     let check = |removed: &str, added: &str| {
@@ -179,7 +179,7 @@ fn write_data(dir: &Path) -> Result<(), SkipReason> {
         .start()?;
     let mut client = Client::connect(server.address());
     create_ttl_node(&mut client, "/lease");
-    create_with_acl(&mut client, "/secret", "digest", ANN_DIGEST);
+    client.create_with_acl("/secret", b"restricted", &[(31, "digest", ANN_DIGEST)]);
     for index in 0..4 {
         client.create(&format!("/large{index}"), &vec![b'x'; 512 << 10], 0);
     }

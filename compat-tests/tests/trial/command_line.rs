@@ -9,7 +9,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{ANN_DIGEST, Client};
 
-use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{command, run, setup, temporary_dir, write_file};
 
 pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(), SkipReason> {
     let home = temporary_dir();
@@ -17,7 +17,7 @@ pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(),
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
     let mut client = Client::connect(server.address());
     client.create("/a", b"logged", 0);
-    create_with_acl(&mut client, "/secret", "digest", ANN_DIGEST);
+    client.create_with_acl("/secret", b"restricted", &[(31, "digest", ANN_DIGEST)]);
     write_file(dir.join("auth"), "ann:secret\n");
     for (arguments, expected) in [
         ("history --op create /a", "logged"),

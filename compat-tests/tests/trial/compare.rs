@@ -9,7 +9,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
 use compat_tests::wire::{ANN_DIGEST, Client};
 
-use super::{command_with_mount, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{command_with_mount, run, setup, temporary_dir, write_file};
 
 pub(super) fn compare_aligns_files_and_reports_missing_data() -> Result<(), SkipReason> {
     let home = temporary_dir();
@@ -38,7 +38,7 @@ pub(super) fn compare_reads_separate_servers_as_a_client() -> Result<(), SkipRea
         for path in paths {
             client.create(path, b"same", 0);
         }
-        create_with_acl(client, "/secret", "digest", ANN_DIGEST);
+        client.create_with_acl("/secret", b"restricted", &[(31, "digest", ANN_DIGEST)]);
     }
     write_file(dir.join("auth"), "ann:secret\n");
     let anonymous = format!("compare {} {}", first.address(), second.address());

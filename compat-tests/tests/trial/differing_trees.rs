@@ -11,7 +11,7 @@ use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL, JuteWriter, op, set_data_body};
+use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL, JuteWriter};
 use compat_tests::{http, tree, txnlog};
 
 use super::{run, temporary_dir};
@@ -78,7 +78,7 @@ fn assert_same_tree(ensemble: &mut Ensemble) -> Vec<String> {
     let mut trees = Vec::new();
     for sid in ensemble.active_members() {
         let mut client = Client::connect(ensemble.client_address(sid));
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"", -1));
+        client.set_data("/", b"");
         let mut znodes = tree::read(&mut client);
         znodes.retain(|path, _| path.starts_with("/app"));
         trees.push(znodes);
@@ -146,7 +146,7 @@ pub(super) fn differing_trees_without_a_majority_elect_after_init_limit() -> Res
 /// Writes enough for every member to record a digest.
 fn write_past_a_digest(client: &mut Client) {
     for _ in 0..130 {
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"", -1));
+        client.set_data("/", b"");
     }
 }
 

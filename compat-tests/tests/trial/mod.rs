@@ -19,7 +19,6 @@ use compat_tests::output::{Capture as _, CommandOutput};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![
@@ -137,14 +136,4 @@ fn write_file(path: impl AsRef<Path>, text: &str) {
 /// Configures a standalone server with a separate `dataLogDir`.
 fn setup(kind: ServerKind, home: &Path) -> ServerSetup {
     ServerSetup::new(kind, home).with_config("dataLogDir", &home.join("logs").display().to_string())
-}
-
-fn create_with_acl(client: &mut Client, path: &str, scheme: &str, id: &str) {
-    let body = JuteWriter::new()
-        .write_string(path)
-        .write_buffer(Some(b"restricted"));
-    client.call_expecting_success(
-        op::CREATE,
-        &body.write_acl(&[(31, scheme, id)]).write_int(0),
-    );
 }

@@ -6,7 +6,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     BAD_ARGUMENTS, CONTAINER, Client, JuteReader, JuteWriter, MARSHALLING_ERROR,
-    PERSISTENT_WITH_TTL, RECONFIG_DISABLED, UNIMPLEMENTED, create_request_body, op, set_data_body,
+    PERSISTENT_WITH_TTL, RECONFIG_DISABLED, UNIMPLEMENTED, create_request_body, op, path_body,
+    read_body,
 };
 
 use super::{run, temporary_dir};
@@ -19,7 +20,7 @@ fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
         header.write_raw(&body.into_frame()[4..]).write_multi_end()
     };
     let ttl = || create("/ttl", PERSISTENT_WITH_TTL).write_long(60_000);
-    let read = JuteWriter::new().write_string("/").write_bool(false);
+    let read = read_body("/", false);
     let reconfig = JuteWriter::new().write_buffer(None).write_string("1");
     let reconfig = reconfig.write_buffer(None).write_long(-1);
     vec![
@@ -50,11 +51,7 @@ fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
             [MARSHALLING_ERROR, 0],
         ),
         (op::MULTI, multi(op::GET_DATA, read), [MARSHALLING_ERROR; 2]),
-        (
-            op::DELETE_CONTAINER,
-            JuteWriter::new().write_string("/box"),
-            [UNIMPLEMENTED; 2],
-        ),
+        (op::DELETE_CONTAINER, path_body("/box"), [UNIMPLEMENTED; 2]),
         (
             op::CREATE_IF_NOT_EXISTS,
             create("/keeper-op", 0),
@@ -87,7 +84,7 @@ pub(super) fn newer_requests_affect_only_their_sender(
             assert_eq!(response.read_string(), "/two");
             assert_eq!(response.read_stat().czxid, reply.zxid);
         }
-        bystander.call_expecting_success(op::SET_DATA, &set_data_body("/data", b"", -1));
+        bystander.set_data("/data", b"");
     }
     run(
         home.path(),

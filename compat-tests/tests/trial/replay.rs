@@ -10,10 +10,10 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    ANN_DIGEST, Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op,
+    ANN_DIGEST, Client, EPHEMERAL, SEQUENTIAL, create_request_body, op, set_data_body,
 };
 
-use super::{create_with_acl, run, setup, temporary_dir, write_file};
+use super::{run, setup, temporary_dir, write_file};
 
 pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipReason> {
     let home = temporary_dir();
@@ -40,10 +40,7 @@ pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipRea
             .error,
         0
     );
-    let set = JuteWriter::new()
-        .write_string("/app")
-        .write_buffer(Some(b"changed"));
-    client.call_expecting_success(op::SET_DATA, &set.write_int(0));
+    client.call_expecting_success(op::SET_DATA, &set_data_body("/app", b"changed", 0));
     client.close();
     let address = server.address();
     run(
@@ -86,7 +83,7 @@ pub(super) fn replay_keeps_the_original_pace_and_restrictions() -> Result<(), Sk
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
     let mut client = Client::connect(server.address());
-    create_with_acl(&mut client, "/secret", "digest", ANN_DIGEST);
+    client.create_with_acl("/secret", b"restricted", &[(31, "digest", ANN_DIGEST)]);
     let started = Instant::now();
     wait_for("a second of writes", || {
         let is_last = started.elapsed() > LOGGED;
@@ -150,10 +147,7 @@ pub(super) fn old_servers_with_data_are_refused_by_replay() -> Result<(), SkipRe
         run(dir, &replay).expect_exit(0, &["1 write up to", "; 0 failed"]);
         run(dir, &replay).expect_exit(1, &["already has data, such as /app"]);
         let mut client = Client::connect(scratch.address());
-        client.call_expecting_success(
-            op::DELETE,
-            &JuteWriter::new().write_string("/app").write_int(-1),
-        );
+        client.delete("/app");
         run(dir, &replay).expect_exit(1, &["has been written to before"]);
         assert!(client.get("/app").is_none(), "{version}");
     }

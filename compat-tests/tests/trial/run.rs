@@ -15,12 +15,12 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::txnlog;
-use compat_tests::wire::{ANN_DIGEST, AUTH_XID, Client, JuteWriter, SEQUENTIAL, op, set_data_body};
+use compat_tests::wire::{ANN_DIGEST, AUTH_XID, Client, SEQUENTIAL, auth_body, op, set_data_body};
 use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{command, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{command, run, setup, temporary_dir, write_file};
 
 pub(super) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![
@@ -103,7 +103,11 @@ fn ensemble_is_judged_by_one_run() -> Result<(), SkipReason> {
         start(dir, &arguments, &dir.join(report).with_extension("log"))
     };
     let mut client = Client::connect(ensemble.client_address(follower));
-    create_with_acl(&mut client, "/<img src=x>&", "digest", ANN_DIGEST);
+    client.create_with_acl(
+        "/<img src=x>&",
+        b"restricted",
+        &[(31, "digest", ANN_DIGEST)],
+    );
     let private = ["tricted", "payload", ANN_DIGEST, "<img"];
 
     stop(begin("--stand-in", "idle.html"), Signal::INT)
@@ -174,16 +178,10 @@ fn run_reports_the_traffic_of_a_canary() -> Result<(), SkipReason> {
     let mut client = Client::connect(ensemble.client_address(1));
     client.get("/");
     let trial = start(dir, &arguments("used.json"), &dir.join("used.log"));
-    let login = JuteWriter::new()
-        .write_int(0)
-        .write_string("digest")
-        .write_string("ann:secret");
+    let login = auth_body("digest", "ann:secret");
     client.call_with_xid(AUTH_XID, op::AUTH, &login);
     for path in ["/watched", "/zookeeper"] {
-        client.call_expecting_success(
-            op::GET_DATA,
-            &JuteWriter::new().write_string(path).write_bool(true),
-        );
+        client.watch(op::GET_DATA, path);
     }
     writer.call_expecting_success(op::SET_DATA, &set_data_body("/watched", b"new", -1));
     client.receive_event();
@@ -333,7 +331,7 @@ fn run_reports_a_wrong_digest_and_a_lost_leader() -> Result<(), SkipReason> {
     };
     let mut client = Client::connect(ensemble.client_address(1));
     client.create("/a", b"restricted", 0);
-    client.call_expecting_success(op::SET_DATA, &set_data_body("/a", b"new", -1));
+    client.set_data("/a", b"new");
     alter_log(&ensemble.data_dir(1));
     let expected = [
         "the same data",

@@ -8,7 +8,7 @@ use compat_tests::kerberos::login::{DIGEST_LOGIN_MODULE, SystemProperties, keyta
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{self, ALL_PERMISSIONS, JuteReader, JuteWriter, NO_AUTH, op};
+use compat_tests::wire::{self, ALL_PERMISSIONS, JuteReader, NO_AUTH, op, path_body};
 
 use super::faults;
 use super::run::ScenarioRun;
@@ -125,7 +125,7 @@ fn assert_znode_acl_owner(run: &mut ScenarioRun, path: &str, scheme: &str, id: &
     with_client(&run.ensemble, |anonymous| {
         let acl = JuteReader(
             &anonymous
-                .call_expecting_success(op::GET_ACL, &JuteWriter::new().write_string(path))
+                .call_expecting_success(op::GET_ACL, &path_body(path))
                 .body,
         )
         .read_acl();

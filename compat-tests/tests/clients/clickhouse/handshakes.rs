@@ -8,7 +8,8 @@ use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, WAIT_TIMEOUT, create_request_body, new_session_request, op,
+    Client, JuteReader, JuteWriter, WAIT_TIMEOUT, auth_body, create_request_body,
+    new_session_request, op, read_body,
 };
 use ox_clickhouse_codec::compress_block;
 use rand::RngExt as _;
@@ -136,10 +137,6 @@ impl ExtendedClient {
     }
 }
 
-pub(crate) fn get_data(path: &str, watch: bool) -> JuteWriter {
-    JuteWriter::new().write_string(path).write_bool(watch)
-}
-
 pub(crate) fn extended_handshakes_carry_a_session() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start_server(home.path(), true)?;
@@ -154,8 +151,7 @@ pub(crate) fn extended_handshakes_carry_a_session() -> Result<(), SkipReason> {
         } else {
             (1, i32::MAX.into())
         };
-        let auth = JuteWriter::new().write_int(0).write_string("digest");
-        client.send(-4, op::AUTH, &auth.write_string("ann:secret"));
+        client.send(-4, op::AUTH, &auth_body("digest", "ann:secret"));
         client.receive(-4);
         client.send(-2, op::PING, &JuteWriter::new());
         client.receive(-2);
@@ -164,7 +160,7 @@ pub(crate) fn extended_handshakes_carry_a_session() -> Result<(), SkipReason> {
         client.send(first, op::CREATE, &create_request_body("/big", &value, 0));
         let reads = first + 1..=first + 8;
         for xid in reads.clone() {
-            client.send(xid, op::GET_DATA, &get_data("/big", true));
+            client.send(xid, op::GET_DATA, &read_body("/big", true));
         }
         client.receive(first);
         for xid in reads {
@@ -172,8 +168,7 @@ pub(crate) fn extended_handshakes_carry_a_session() -> Result<(), SkipReason> {
             assert!(JuteReader(&body).read_buffer() == Some(&value[..]));
         }
 
-        let delete = JuteWriter::new().write_string("/big").write_int(-1);
-        ordinary.call_expecting_success(op::DELETE, &delete);
+        ordinary.delete("/big");
         assert!(client.receive(-1).ends_with(b"/big"));
         client.send(close, op::CLOSE_SESSION, &JuteWriter::new());
         client.receive(close);
@@ -254,7 +249,7 @@ pub(crate) fn incomplete_blocks_count_against_the_memory_limit() -> Result<(), S
     };
     let _stalled: Vec<ExtendedClient> = (0..40).map(stall).collect();
     let mut client = ExtendedClient::connect(&server, COMPRESSED);
-    client.send(1, op::GET_DATA, &get_data("/", false));
+    client.send(1, op::GET_DATA, &read_body("/", false));
     client.receive(1);
     server.wait_for_log("a large request has stalled");
     Ok(())

@@ -9,9 +9,11 @@ use std::time::Duration;
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{BAD_ARGUMENTS, JuteWriter, create_request_body, op};
+use compat_tests::wire::{
+    BAD_ARGUMENTS, JuteWriter, create_request_body, multi_body, op, read_body, set_data_body,
+};
 
-use super::handshakes::{ExtendedClient, get_data};
+use super::handshakes::ExtendedClient;
 use super::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, XID_64};
 
 const MULTI_HEADER_BYTES: usize = 9;
@@ -28,18 +30,18 @@ fn server_setup(home: &Path, max_read_bytes: usize) -> ServerSetup {
 }
 
 /// Returns the body of a multi or a multiRead whose operations all have the same opcode.
-pub(crate) fn multi_body(opcode: i32, ops: impl Iterator<Item = JuteWriter>) -> JuteWriter {
-    let body = ops.fold(JuteWriter::new(), |body, op| {
-        (body.write_multi_header(opcode)).write_raw(&op.0)
-    });
-    body.write_multi_end()
+pub(crate) fn uniform_multi_body(opcode: i32, ops: impl Iterator<Item = JuteWriter>) -> JuteWriter {
+    multi_body(ops.map(|body| (opcode, body)))
 }
 
 /// Returns a multiRead that reads `/large` `reads` times, and is padded to `megabytes`.
 fn padded_multi_read(reads: usize, megabytes: usize) -> JuteWriter {
     let missing = format!("/{}", "x".repeat(10_000));
     let paths = [vec!["/large"; reads], vec![&missing; megabytes * 100]].concat();
-    multi_body(op::GET_DATA, paths.iter().map(|path| get_data(path, false)))
+    uniform_multi_body(
+        op::GET_DATA,
+        paths.iter().map(|path| read_body(path, false)),
+    )
 }
 
 fn create_large_znode(client: &mut ExtendedClient) {
@@ -88,9 +90,8 @@ pub(crate) fn large_read_is_atomic_under_writes() -> Result<(), SkipReason> {
     let mut reader = ExtendedClient::connect(&server, XID_64);
     writer.send(1, op::CREATE, &create_request_body("/a", b"", 0));
     writer.receive(1);
-    let set = JuteWriter::new().write_string("/a");
-    let set = set.write_string("x").write_int(-1);
-    let request = multi_body(op::EXISTS, (0..OPS).map(|_| get_data("/a", false)));
+    let set = set_data_body("/a", b"x", -1);
+    let request = uniform_multi_body(op::EXISTS, (0..OPS).map(|_| read_body("/a", false)));
     thread::scope(|scope| {
         let reading = scope.spawn(|| {
             let mut versions = BTreeSet::new();
@@ -126,7 +127,7 @@ pub(crate) fn refusals_name_the_key_and_keep_the_session() -> Result<(), SkipRea
         ),
         (
             op::MULTI_READ,
-            multi_body(op::EXISTS, (0..80_000).map(|_| get_data("/q", true))),
+            uniform_multi_body(op::EXISTS, (0..80_000).map(|_| read_body("/q", true))),
             "too many operations. Raise clickhouse.maxReadBytes",
         ),
         (
@@ -148,7 +149,7 @@ pub(crate) fn refusals_name_the_key_and_keep_the_session() -> Result<(), SkipRea
     assert!(server.read_log().matches("response is too large").count() < 10);
     // The most watches that fit into `jute.maxbuffer`, and more operations without watches.
     for (count, watch) in [(69_000, true), (100_000, false)] {
-        let request = multi_body(op::EXISTS, (0..count).map(|_| get_data("/", watch)));
+        let request = uniform_multi_body(op::EXISTS, (0..count).map(|_| read_body("/", watch)));
         client.send(5, op::MULTI_READ, &request);
         client.receive(5);
     }
@@ -172,7 +173,7 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
 
     let mut client = ExtendedClient::connect(&server, COMPRESSED);
     create_large_znode(&mut client);
-    client.send(2, op::GET_DATA, &get_data("/large", false));
+    client.send(2, op::GET_DATA, &read_body("/large", false));
     client.receive(2);
     client.send(3, op::MULTI_READ, &padded_multi_read(1, 2));
     client.receive(3);
@@ -211,7 +212,7 @@ pub(crate) fn unread_large_reads_are_bounded_and_block_no_bystander() -> Result<
         reader
     };
     let mut readers = vec![start_read()];
-    bystander.send(2, op::GET_DATA, &get_data("/large", false));
+    bystander.send(2, op::GET_DATA, &read_body("/large", false));
     bystander.receive(2);
     bystander.send(
         3,
@@ -249,7 +250,7 @@ pub(crate) fn long_transfer_of_a_large_read_keeps_the_session() -> Result<(), Sk
     }
     let mut rest = [0; 24 + MULTI_HEADER_BYTES];
     client.stream.read_exact(&mut rest).expect("a response");
-    client.send(3, op::GET_DATA, &get_data("/", false));
+    client.send(3, op::GET_DATA, &read_body("/", false));
     client.receive(3);
     Ok(())
 }

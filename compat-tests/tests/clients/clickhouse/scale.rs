@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{Client, create_request_body, op, read_body};
 
 use super::chdb::{ClickHouse, require_chdb, require_full_suite};
-use super::handshakes::get_data;
-use super::large_requests::multi_body;
+use super::large_requests::uniform_multi_body;
 use super::workloads::create_map;
 use super::{COMPRESSED_XID_64, EXTENSIONS_KEY, Protocol, STANDARD, s3};
 
@@ -158,9 +157,9 @@ pub(crate) fn slow_deduplication_window_is_read_at_once() -> Result<(), SkipReas
         .collect();
     for chunk in paths.chunks(2000) {
         let creates = chunk.iter().map(|path| create_request_body(path, b"", 0));
-        client.call_expecting_success(op::MULTI, &multi_body(op::CREATE, creates));
+        client.call_expecting_success(op::MULTI, &uniform_multi_body(op::CREATE, creates));
     }
-    let request = multi_body(op::EXISTS, paths.iter().map(|path| get_data(path, false)));
+    let request = uniform_multi_body(op::EXISTS, paths.iter().map(|path| read_body(path, false)));
     let advertised = client.get("/keeper/max_request_size").and_then(|it| it.0);
     let advertised = String::from_utf8(advertised.expect("data")).expect("UTF-8");
     assert!(request.0.len() + 8 <= advertised.parse().expect("a number"));

@@ -6,12 +6,12 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_8_0, V3_8
 use compat_tests::output::Capture as _;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, NO_WATCHER, op};
+use compat_tests::wire::{Client, NO_WATCHER, op, path_body};
 
 /// Returns observations, each with a phrase of the warning that announces a change in it.
 fn observe(server: &Server, has_persistent_watches: bool) -> [(&'static str, bool); 6] {
     let mut client = Client::connect(server.address());
-    let path = |path| JuteWriter::new().write_string(path);
+    let path = |path| path_body(path);
     for watched in ["/closed", "/open"] {
         client.call(op::EXISTS, &path(watched).write_bool(true));
     }

@@ -13,7 +13,7 @@ use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::state::read_session_dump;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, create_request_body, op, version_body};
 use ox_launch::wait_for;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -94,8 +94,7 @@ impl Fixture {
 
     /// Deletes a znode and returns the error code.
     fn delete(&mut self, path: &str) -> i32 {
-        let request = JuteWriter::new().write_string(path).write_int(-1);
-        self.client.call(op::DELETE, &request).error
+        self.client.call(op::DELETE, &version_body(path, -1)).error
     }
 
     /// Starts a command and returns after its first byte of output. The command then blocks once
@@ -576,8 +575,7 @@ pub(crate) fn deleteall_handles_long_names_and_concurrent_deletes() -> Result<()
     fixture.run("deleteall /long").expect_success();
 
     let paths = fixture.create_children("/queue", 1000, 4);
-    let watch = JuteWriter::new().write_string(&paths[999]).write_bool(true);
-    fixture.client.call_expecting_success(op::EXISTS, &watch);
+    fixture.client.watch(op::EXISTS, &paths[999]);
     let child = fixture.command("deleteall -b 4 /queue").spawn();
     // The shell has listed the subtree, and deletes from the end.
     fixture.client.receive_event();
@@ -597,8 +595,7 @@ pub(crate) fn deleteall_handles_long_names_and_concurrent_deletes() -> Result<()
 pub(crate) fn deleteall_continues_after_a_server_restart() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let paths = fixture.create_children("/queue", 500, 4);
-    let watch = JuteWriter::new().write_string(&paths[499]).write_bool(true);
-    fixture.client.call_expecting_success(op::EXISTS, &watch);
+    fixture.client.watch(op::EXISTS, &paths[499]);
     let child = fixture.command("deleteall -b 1 /queue").spawn();
     fixture.client.receive_event();
     let port = fixture.server.address().port().to_string();

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use compat_tests::suite::print_line;
-use compat_tests::wire::{self, Client, JuteWriter, op};
+use compat_tests::wire::{self, Client, op};
 
 use super::stateful_set::StatefulSet;
 
@@ -46,7 +46,7 @@ impl PodWriters {
         all.sort();
         for (ordinal, pod) in &set.pods {
             let mut client = pod.connect_client();
-            client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+            client.sync("/");
             let found = BTreeSet::from_iter(client.get_children("/"));
             let lost = all.iter().filter(|(_, name)| !found.contains(name)).count();
             assert_eq!(lost, 0, "pod {ordinal} lacks acknowledged writes");

@@ -9,7 +9,7 @@ use compat_tests::programs::{expect_exit, expect_failure, expect_success_with_st
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, op, set_acl_body};
+use compat_tests::wire::{AUTH_XID, Client, JuteWriter, op};
 
 use super::start;
 
@@ -86,9 +86,9 @@ fn whitespace_in_credentials_is_kept_and_named() -> Result<(), SkipReason> {
     for (path, credentials) in [("/plain", "ann:secret"), ("/padded", "ann:secret ")] {
         let mut client = Client::connect(server.address());
         let auth = JuteWriter::new().write_int(0).write_string("digest");
-        client.call_with_xid(-4, op::AUTH, &auth.write_string(credentials));
+        client.call_with_xid(AUTH_XID, op::AUTH, &auth.write_string(credentials));
         client.create(path, b"", 0);
-        client.call_expecting_success(op::SET_ACL, &set_acl_body(path, &[(31, "auth", "")], -1));
+        client.set_acl(path, &[(31, "auth", "")]);
     }
     let (address, file) = (
         server.connect_string(),

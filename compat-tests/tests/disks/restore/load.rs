@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use compat_tests::wire::{
-    AclEntry, Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
+    AclEntry, Client, JuteWriter, OPEN_ACL, create_request_body, op, path_body, set_acl_body,
+    set_data_body, version_body,
 };
 
 /// The number of requests per session.
@@ -43,29 +44,16 @@ fn send_workload_request(client: &mut Client, prefix: &str, step: usize) {
             (op::SET_ACL, set_acl_body(&path, list, -1))
         }
         4 => {
-            let fields = open(
-                JuteWriter::new()
-                    .write_string(&format!("{path}/c"))
-                    .write_buffer(None),
-            );
+            let fields = open(path_body(&format!("{path}/c")).write_buffer(None));
             (op::CREATE_CONTAINER, fields.write_int(4))
         }
         5 => {
-            let fields = open(
-                JuteWriter::new()
-                    .write_string(&format!("{path}/t"))
-                    .write_buffer(Some(b"")),
-            );
+            let fields = open(path_body(&format!("{path}/t")).write_buffer(Some(b"")));
             (op::CREATE_TTL, fields.write_int(5).write_long(90_000_000))
         }
         // The second multi fails, because the first has created the same znode.
-        6 | 7 => (op::MULTI, multi_body(&path, &data)),
-        8 => (
-            op::DELETE,
-            JuteWriter::new()
-                .write_string(&format!("{path}/m"))
-                .write_int(-1),
-        ),
+        6 | 7 => (op::MULTI, mixed_multi_body(&path, &data)),
+        8 => (op::DELETE, version_body(&format!("{path}/m"), -1)),
         _ => (
             op::CREATE,
             create_request_body(&format!("{prefix}-s-"), &data, 2),
@@ -75,7 +63,7 @@ fn send_workload_request(client: &mut Client, prefix: &str, step: usize) {
 }
 
 /// Returns a multi that creates two children of `path`, updates `path`, and deletes one child.
-fn multi_body(path: &str, data: &[u8]) -> JuteWriter {
+fn mixed_multi_body(path: &str, data: &[u8]) -> JuteWriter {
     let part = |opcode: i32, fields: JuteWriter| {
         JuteWriter::new()
             .write_multi_header(opcode)
@@ -89,14 +77,8 @@ fn multi_body(path: &str, data: &[u8]) -> JuteWriter {
         ),
         part(op::CREATE, create_request_body(&gone, data, 0)),
         part(op::SET_DATA, set_data_body(path, data, -1)),
-        part(
-            op::CHECK,
-            JuteWriter::new().write_string(path).write_int(-1),
-        ),
-        part(
-            op::DELETE,
-            JuteWriter::new().write_string(&gone).write_int(0),
-        ),
+        part(op::CHECK, version_body(path, -1)),
+        part(op::DELETE, version_body(&gone, 0)),
     ];
     let all = parts
         .iter()

@@ -28,7 +28,9 @@ use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, SEQUENTIAL, connect_request, op, set_data_body};
+use compat_tests::wire::{
+    Client, JuteWriter, SEQUENTIAL, connect_request, op, set_data_body, version_body,
+};
 use rand::RngExt;
 
 use model::StateModel;
@@ -237,21 +239,12 @@ fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
     );
     let set = |path: &str, data: &[u8]| set_data_body(path, data, -1);
     client.call_expecting_success(op::SET_DATA, &set("/app/c", b"changed"));
-    client.call_expecting_success(
-        op::DELETE,
-        &JuteWriter::new().write_string("/app/a/b").write_int(-1),
-    );
-    client.call_expecting_success(
-        op::DELETE,
-        &JuteWriter::new().write_string("/app/a").write_int(-1),
-    );
+    client.delete("/app/a/b");
+    client.call_expecting_success(op::DELETE, &version_body("/app/a", -1));
     client.create("/app/new", b"", 0);
     client.create("/app/new/lock", b"", 1);
     client.create("/app/newer", b"", 0);
-    let fields = JuteWriter::new()
-        .write_string("/app")
-        .write_acl(&[(1, "world", "anyone")]);
-    client.call_expecting_success(op::SET_ACL, &fields.write_int(-1));
+    client.set_acl("/app", &[(1, "world", "anyone")]);
 
     let data_dir = setup.config_value("dataDir").expect("dataDir is set");
     let address = server.address().to_string();
@@ -312,16 +305,10 @@ fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
     let auth = JuteWriter::new().write_int(0).write_string("digest");
     client.call_expecting_success(op::AUTH, &auth.write_buffer(Some(b"ann:secret")));
     client.create("/q", b"", 0);
-    let acl = JuteWriter::new()
-        .write_string("/q")
-        .write_acl(&[(31, "auth", "")]);
-    client.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
+    client.set_acl("/q", &[(31, "auth", "")]);
     let delete = |client: &mut Client, paths: &[String]| {
         for path in paths {
-            client.call_expecting_success(
-                op::DELETE,
-                &JuteWriter::new().write_string(path).write_int(-1),
-            );
+            client.delete(path);
         }
     };
     let mut paths: Vec<_> = (0..6)

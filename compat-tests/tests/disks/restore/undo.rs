@@ -8,7 +8,7 @@ pub(super) mod scenarios;
 use compat_tests::programs::expect_exit;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, op, version_body};
 
 pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -17,10 +17,7 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
         ["zoo.cfg", "server.log"].map(|name| home.path().join(name).display().to_string());
     let [mut app, mut first, mut second] = [(); 3].map(|()| Client::connect(server.address()));
     let delete = |client: &mut Client, path: &str| {
-        client.call(
-            op::DELETE,
-            &JuteWriter::new().write_string(path).write_int(-1),
-        );
+        client.call(op::DELETE, &version_body(path, -1));
     };
     for path in ["/jobs", "/jobs/a", "/jobs/b"] {
         app.create(path, b"old", 0);

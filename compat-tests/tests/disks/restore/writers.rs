@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::Client;
 
 /// Returns the rows of the table, without their times.
 fn read_table(target: &str, options: &[&str]) -> Vec<String> {
@@ -32,14 +32,13 @@ pub(super) fn writer_of_large_temporary_values_is_in_the_table() -> Result<(), S
         consumer.create(path, b"", 0);
     }
     for _ in 0..50 {
-        consumer.call_expecting_success(op::SET_DATA, &set_data_body("/offset", b"1", -1));
+        consumer.set_data("/offset", b"1");
     }
     for _ in 0..2 {
         let mut producer = connect(6);
         for number in 0..4 {
             let path = producer.create(&format!("/handoff/{number}"), &vec![b'x'; 1 << 19], 0);
-            let delete = JuteWriter::new().write_string(&path).write_int(-1);
-            producer.call_expecting_success(op::DELETE, &delete);
+            producer.delete(&path);
         }
         producer.close();
     }

@@ -12,7 +12,9 @@ use compat_tests::advice::{Advice, find_command};
 use compat_tests::ensemble::{ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
+use compat_tests::wire::{
+    Client, JuteReader, JuteWriter, Reply, create_request_body, op, path_body,
+};
 use rustix::process::Signal;
 
 use super::files::{DataDirs, ZNODE_PATH_PREFIX, ZnodePaths};
@@ -280,7 +282,7 @@ impl RunbookCluster {
     /// The session used for reading performs no writes.
     pub(crate) fn read(&self, sid: ServerId) -> io::Result<ZnodePaths> {
         let mut client = self.connect(sid)?;
-        let root = JuteWriter::new().write_string("/");
+        let root = path_body("/");
         try_call(&mut client, op::SYNC, &root)?;
         let reply = try_call(&mut client, op::GET_CHILDREN, &root.write_bool(false))?;
         client.close();

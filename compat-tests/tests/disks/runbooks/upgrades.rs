@@ -14,7 +14,7 @@ use compat_tests::load::WriterProgress;
 use compat_tests::server::{ServerKind, oxkeeper_binary, released_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, op, path_body};
 
 use super::cluster::{RunbookCluster, VOTER_IDS};
 use super::files::{DataDirs, remove_dir};
@@ -155,7 +155,7 @@ fn check_upgrade_under_load(followers_first: usize) -> Result<(), SkipReason> {
         }
         for address in addresses {
             let mut client = Client::resume_session(address, 0, 120_000).expect("open a session");
-            client.call(op::SYNC, &JuteWriter::new().write_string("/"));
+            client.call(op::SYNC, &path_body("/"));
             for writer in &writers {
                 writer.assert_writes_present(&mut client);
             }

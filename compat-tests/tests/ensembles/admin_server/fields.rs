@@ -8,7 +8,7 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wa
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
+use compat_tests::wire::{Client, EPHEMERAL, create_request_body, op, read_body};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
@@ -101,8 +101,7 @@ pub(crate) fn member_responses_match_apache() -> Result<(), SkipReason> {
                 .error,
             0
         );
-        let watching = JuteWriter::new().write_string(&path).write_bool(true);
-        assert_eq!(client.call(op::EXISTS, &watching).error, 0);
+        assert_eq!(client.call(op::EXISTS, &read_body(&path, true)).error, 0);
         clients.push(client);
     }
     let leader = ensemble.wait_for_leader();
@@ -182,8 +181,7 @@ pub(crate) fn standalone_responses_match_apache() -> Result<(), SkipReason> {
     let (_home, server, port) = super::start_standalone()?;
     let mut client = Client::connect(server.address());
     client.create("/a", b"", EPHEMERAL);
-    let watching = JuteWriter::new().write_string("/a").write_bool(true);
-    client.call_expecting_success(op::EXISTS, &watching);
+    client.watch(op::EXISTS, "/a");
     let compared_values = compare_with_recorded_responses("standalone", port.number());
     print_line(format!(
         "   {compared_values} responses have Apache's fields"

@@ -8,7 +8,7 @@ use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::Client;
 
 use compat_tests::http::{loopback_address, run_curl, send};
 
@@ -97,11 +97,7 @@ pub(crate) fn https_and_port_unification_match_apache() -> Result<(), SkipReason
 
         // The certificate is an identity, too.
         let mut owner = Client::connect(server.address());
-        let acl = JuteWriter::new().write_string("/");
-        owner.call_expecting_success(
-            op::SET_ACL,
-            &acl.write_acl(&[(31, "x509", "CN=Client")]).write_int(-1),
-        );
+        owner.set_acl("/", &[(31, "x509", "CN=Client")]);
         let snapshot = at("snapshot?streaming=false");
         let x509 = "Authorization: x509";
         assert_eq!(query(&["--header", x509, &snapshot]).status, 200, "{kind}");

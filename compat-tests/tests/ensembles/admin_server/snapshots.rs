@@ -10,7 +10,7 @@ use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use compat_tests::wire::{Client, op, read_body};
 
 use super::fields::write_configs;
 use compat_tests::http::{HttpResponse, run_curl};
@@ -237,13 +237,9 @@ pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReas
     let file = home.path().join("snapshot");
     assert_eq!(download_snapshot(port.number(), &file).status, 200);
     let watch = |client: &mut Client, path: &str| {
-        client.call(
-            op::EXISTS,
-            &JuteWriter::new().write_string(path).write_bool(true),
-        );
+        client.call(op::EXISTS, &read_body(path, true));
     };
-    let new = set_data_body("/kept", b"new", -1);
-    client.call_expecting_success(op::SET_DATA, &new);
+    client.set_data("/kept", b"new");
     client.create("/later", b"", 0);
     watch(&mut client, "/kept");
     watch(&mut client, "/later");
@@ -333,7 +329,7 @@ pub(crate) fn leader_restores_the_entire_ensemble() -> Result<(), SkipReason> {
     let check = |ensemble: &compat_tests::ensemble::Ensemble| {
         for sid in ensemble.server_ids() {
             let mut client = Client::connect(ensemble.client_address(sid));
-            client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string("/"));
+            client.sync("/");
             assert!(client.get("/kept").is_some(), "server {sid}");
             assert!(client.get("/later").is_none(), "server {sid}");
         }

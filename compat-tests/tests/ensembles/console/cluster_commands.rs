@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use compat_tests::cluster_command::{
-    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+    cluster, column, config_path, connect, describe_client, plan, wait_for_run,
 };
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
 use compat_tests::http::{send, send_request};
@@ -20,6 +20,7 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     ANN_DIGEST, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, WAIT_TIMEOUT, create_request_body, op,
+    read_body,
 };
 use serde_json::{Value, json};
 
@@ -117,7 +118,7 @@ pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
     // By name, the holder would be last.
     holder.create("/lock/z\u{202e}-", b"", EPHEMERAL_SEQUENTIAL);
     waiter.create("/lock/a-", b"", EPHEMERAL_SEQUENTIAL);
-    let watch = JuteWriter::new().write_string("/lock").write_bool(true);
+    let watch = read_body("/lock", true);
     waiter.call_expecting_success(op::GET_CHILDREN, &watch);
     let (holder_id, holder_address) = describe_client(&mut holder);
     let (waiter_id, waiter_address) = describe_client(&mut waiter);
@@ -174,12 +175,12 @@ pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipRea
     let config = config_path(ensemble.home_dir(1));
     let _idle = connect(ensemble.client_address(1));
     let mut flooder = connect(ensemble.client_address(2));
-    authenticate(&mut flooder, "bob:secret");
+    flooder.authenticate("bob:secret");
     let (id, address) = describe_client(&mut flooder);
     let is_done = AtomicBool::new(false);
     let found = std::thread::scope(|scope| {
         scope.spawn(|| {
-            let read = JuteWriter::new().write_string("/hot").write_bool(false);
+            let read = read_body("/hot", false);
             while !is_done.load(Ordering::Relaxed) {
                 flooder.call(op::EXISTS, &read);
             }
@@ -559,7 +560,7 @@ pub(crate) fn users_are_listed_without_secrets() -> Result<(), SkipReason> {
         &long,
         "fifth:x",
     ] {
-        authenticate(&mut client, credentials);
+        client.authenticate(credentials);
     }
     let config = config_path(home.path());
     let list = cluster(&["sessions", &config, "--json"]).json();

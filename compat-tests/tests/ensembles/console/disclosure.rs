@@ -4,13 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 
 use compat_tests::cluster_command::{
-    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+    cluster, column, config_path, connect, describe_client, plan, wait_for_run,
 };
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{ANN_DIGEST, EPHEMERAL, JuteWriter, op};
+use compat_tests::wire::{ANN_DIGEST, EPHEMERAL, op};
 use serde_json::{Value, json};
 
 use super::{AUTHENTICATED_HEADERS, HOST_HEADER, get};
@@ -33,11 +33,8 @@ fn field_names<'a>(value: &'a Value, pointer: &str) -> Vec<&'a String> {
 
 fn protect_membership(address: SocketAddr) {
     let mut superuser = connect(address);
-    authenticate(&mut superuser, "ann:secret");
-    let acl = JuteWriter::new()
-        .write_string("/zookeeper/config")
-        .write_acl(&[(1, "auth", "")]);
-    superuser.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
+    superuser.authenticate("ann:secret");
+    superuser.set_acl("/zookeeper/config", &[(1, "auth", "")]);
 }
 
 pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReason> {
@@ -189,8 +186,7 @@ pub(crate) fn only_superusers_see_sessions() -> Result<(), SkipReason> {
     let mut client = connect(server.address());
     client.create("/watched", b"", 0);
     client.create("/lock", b"", EPHEMERAL);
-    let watch = JuteWriter::new().write_string("/watched").write_bool(true);
-    client.call_expecting_success(op::GET_DATA, &watch);
+    client.watch(op::GET_DATA, "/watched");
     let (id, address) = describe_client(&mut client);
     let other_user = "Host: 127.0.0.1\r\nAuthorization: digest ann:wrong\r\n";
     for (route, secret) in [

@@ -2,19 +2,17 @@
 
 use std::net::SocketAddr;
 
-use compat_tests::cluster_command::{
-    authenticate, cluster, config_path, connect, describe_client, plan,
-};
+use compat_tests::cluster_command::{cluster, config_path, connect, describe_client, plan};
 use compat_tests::ensemble::wait_for;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    ANN_DIGEST, Client, JuteWriter, create_request_body, encode_request, op, set_acl_body,
+    ANN_DIGEST, Client, JuteWriter, create_request_body, encode_request, op, read_body,
     set_data_body,
 };
 
-use super::requests::{assert_contains, read};
+use super::requests::assert_contains;
 
 /// Returns the output for a session, once it contains `text`.
 fn wait_for_text(config: &str, session: i64, text: &str) -> String {
@@ -32,7 +30,7 @@ fn check_denials(address: SocketAddr, config: &str) {
     }
     for path in ["/app/config", "/application"] {
         let acl = [(31, "digest", ANN_DIGEST)];
-        owner.call_expecting_success(op::SET_ACL, &set_acl_body(path, &acl, -1));
+        owner.set_acl(path, &acl);
     }
     for (credentials, reason) in [
         (None, "the connection was not authenticated"),
@@ -46,11 +44,11 @@ fn check_denials(address: SocketAddr, config: &str) {
         ),
     ] {
         let mut client = connect(address);
-        credentials.inspect(|credentials| authenticate(&mut client, credentials));
-        client.call(op::GET_DATA, &read("/app/config", false));
+        credentials.inspect(|credentials| client.authenticate(credentials));
+        client.call(op::GET_DATA, &read_body("/app/config", false));
         client.call(op::SET_DATA, &set_data_body("/app/config", b"", -1));
         client.call(op::CREATE, &create_request_body("/app/config/", b"", 2));
-        client.call(op::GET_DATA, &read("/application", false));
+        client.call(op::GET_DATA, &read_body("/application", false));
         let session = client.session;
         // The record must survive this.
         client.close();
@@ -127,7 +125,7 @@ pub(super) fn response_that_a_client_hangs_up_on_has_its_size() -> Result<(), Sk
     let mut owner = connect(server.address());
     let acl = [(31, "digest", ANN_DIGEST)];
     owner.create("/private", b"", 0);
-    owner.call_expecting_success(op::SET_ACL, &set_acl_body("/private", &acl, -1));
+    owner.set_acl("/private", &acl);
     let doctor = run_oxkeeper(&["doctor", "check", &config]);
     assert_contains(&doctor.stdout, &["JUTE-1", "/tokens"]);
     let text = cluster(&["events", &config, "--client", "127.0.0.1"]).stdout;

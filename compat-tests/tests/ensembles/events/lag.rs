@@ -9,7 +9,6 @@ use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::output::CommandOutput;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{op, set_data_body};
 
 use super::requests::assert_contains;
 
@@ -48,7 +47,7 @@ impl Lab {
         self.router.set_conditions(&[self.follower], link);
         let start = Instant::now();
         while start.elapsed() < limit {
-            client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"", -1));
+            client.set_data("/", b"");
             if self.ensemble.read_log(self.leader).contains(" lags: ") {
                 print_line(format!("   reported after {} s", start.elapsed().as_secs()));
                 return true;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::thread;
 
 use compat_tests::cluster_command::{
-    authenticate, cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+    cluster, column, config_path, connect, describe_client, plan, wait_for_run,
 };
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::output::Capture as _;
@@ -42,8 +42,8 @@ pub(super) fn log_names_clients_but_no_probes_or_secrets() -> Result<(), SkipRea
         "session established {fields} timeout_ms=300000 requested_timeout_ms=600000"
     ));
     assert_eq!(log.matches(" client=").count(), 1, "{log}");
-    authenticate(&mut client, "ann:secret");
-    authenticate(&mut client, "a\nb\u{1b}[2J:secret");
+    client.authenticate("ann:secret");
+    client.authenticate("a\nb\u{1b}[2J:secret");
     drop(client);
     server.wait_for_log(&format!(
         "connection lost: closed by the client or a proxy {fields}"

@@ -2,21 +2,16 @@
 
 use std::net::SocketAddr;
 
-use compat_tests::cluster_command::{
-    authenticate, cluster, column, config_path, connect, describe_client, plan,
-};
+use compat_tests::cluster_command::{cluster, column, config_path, connect, describe_client, plan};
 use compat_tests::ensemble::wait_for;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
+    Client, EPHEMERAL, JuteWriter, OPEN_ACL, create_request_body, op, read_body, set_acl_body,
+    set_data_body,
 };
 use serde_json::{Value, json};
-
-pub(super) fn read(path: &str, watch: bool) -> JuteWriter {
-    JuteWriter::new().write_string(path).write_bool(watch)
-}
 
 fn query(config: &str, filter: &str, value: &str) -> Value {
     cluster(&["events", config, "--json", filter, value]).json()["clients"].take()
@@ -56,18 +51,18 @@ pub(super) fn open_session_shows_requests_failures_and_watches() -> Result<(), S
     let [mut other, mut client] = [(); 2].map(|()| connect(server.address()));
     let (owner, (session, _)) = (describe_client(&mut other).0, describe_client(&mut client));
     other.create("/taken", b"", EPHEMERAL);
-    authenticate(&mut client, "ann:private-password");
+    client.authenticate("ann:private-password");
     client.create("/owned", b"private-value", EPHEMERAL);
     for _ in 0..3 {
         client.call(op::CREATE, &create_request_body("/taken", b"", EPHEMERAL));
     }
     client.call(op::SET_DATA, &set_data_body("/owned", b"private-value", 7));
     client.call(op::SET_ACL, &set_acl_body("/owned", OPEN_ACL, 8));
-    client.call(op::GET_DATA, &read("/a\u{1b}[2J\nb", false));
+    client.call(op::GET_DATA, &read_body("/a\u{1b}[2J\nb", false));
     for _ in 0..20 {
-        client.call(op::GET_DATA, &read("/owned", true));
+        client.call(op::GET_DATA, &read_body("/owned", true));
     }
-    client.call(op::EXISTS, &read("/new", true));
+    client.call(op::EXISTS, &read_body("/new", true));
     client.send_ping();
     other.create("/new", b"", 0);
     client.receive_reply().expect("the response to the ping");
@@ -120,7 +115,7 @@ pub(super) fn open_session_shows_requests_failures_and_watches() -> Result<(), S
             "create, 3 times from",
         ],
     );
-    other.call(op::GET_CHILDREN, &read("/", true));
+    other.call(op::GET_CHILDREN, &read_body("/", true));
     assert_contains(
         &history_notes(&config, "/owned"),
         &[
@@ -157,7 +152,7 @@ fn check_failed_multi(address: SocketAddr, config: &str) {
             .write_raw(&write.0);
         client.send(op::MULTI, &multi.write_multi_end());
         if number == 700 {
-            client.send(op::GET_DATA, &read("/absent", false));
+            client.send(op::GET_DATA, &read_body("/absent", false));
         }
     }
     for _ in 0..1001 {
@@ -215,7 +210,7 @@ pub(super) fn resumed_session_shows_its_previous_connection() -> Result<(), Skip
     let mut client = connect(ensemble.client_address(first));
     let (id, (session, address)) = (client.session, describe_client(&mut client));
     client.call(op::SET_DATA, &set_data_body("/absent", b"", -1));
-    client.call(op::EXISTS, &read("/absent", true));
+    client.call(op::EXISTS, &read_body("/absent", true));
     ensemble.pause(leader);
     for number in 0..20 {
         client.send(
@@ -231,7 +226,7 @@ pub(super) fn resumed_session_shows_its_previous_connection() -> Result<(), Skip
     let leader = ensemble.wait_for_leader();
     let resumed = Client::resume_session(ensemble.client_address(leader), id, 600_000);
     let mut resumed = resumed.expect("resume the session");
-    resumed.call(op::EXISTS, &read("/", false));
+    resumed.call(op::EXISTS, &read_body("/", false));
 
     let found = connections(&config_path(ensemble.home_dir(asked)), &session);
     assert_eq!(column(&found, "member"), json!([first, leader]));
@@ -252,7 +247,7 @@ pub(super) fn dropped_record_is_reported() -> Result<(), SkipReason> {
     let config = config_path(home.path());
     let lose_connection = || {
         let mut client = connect(server.address());
-        client.call(op::EXISTS, &read("/", false));
+        client.call(op::EXISTS, &read_body("/", false));
         describe_client(&mut client).0
     };
     let session = lose_connection();

@@ -5,7 +5,6 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{op, set_data_body};
 
 pub(super) fn lost_quorum_is_shown_after_all_members_restart() -> Result<(), SkipReason> {
     let mut ensemble = plan(&[ServerKind::Oxkeeper; 3]).start()?;
@@ -66,7 +65,7 @@ pub(super) fn slow_disk_and_slow_writes_are_recorded() -> Result<(), SkipReason>
     );
     let config = config_path(home.path());
     wait_for("both events", || {
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/", b"", -1));
+        client.set_data("/", b"");
         let timeline = cluster(&["events", &config]).stdout;
         let expected = ["slow disk: fsync takes", "the slowest stage is 'synced'"];
         expected

@@ -8,13 +8,13 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_NODE, NODE_EXISTS, NOT_EMPTY, Reply,
-    UNIMPLEMENTED, create_request_body, op,
+    UNIMPLEMENTED, create_request_body, op, path_body, read_body, version_body,
 };
 use compat_tests::{tree, txnlog};
 
 use super::cluster::Cluster;
 use super::relay::Direction;
-use super::session::{Session, parse_stat, path_body, set_body};
+use super::session::{Session, parse_stat, set_body};
 
 const ENABLED: [(&str, &str); 1] = [("clickhouse.extensions", "true")];
 
@@ -26,7 +26,7 @@ type Operation = (i32, JuteWriter);
 /// Opens a session as ClickHouse does, and returns it with the feature flags.
 fn connect(cluster: &Cluster, sid: ServerId) -> (Session, Vec<u8>) {
     let mut session = Session::open(cluster, sid);
-    let reply = session.call(op::GET_DATA, &read_body("/keeper/feature_flags"));
+    let reply = session.call(op::GET_DATA, &read_body("/keeper/feature_flags", false));
     let flags = JuteReader(&reply.body).read_buffer();
     (session, flags.expect("the flags are not null").to_vec())
 }
@@ -36,12 +36,8 @@ fn exchange(session: &mut Session, (opcode, body): &Operation) -> Reply {
     session.receive()
 }
 
-fn read_body(path: &str) -> JuteWriter {
-    path_body(path).write_bool(false)
-}
-
 fn with_int(opcode: i32, path: &str, value: i32) -> Operation {
-    (opcode, path_body(path).write_int(value))
+    (opcode, version_body(path, value))
 }
 
 fn create_if_absent(path: &str, flags: i32) -> Operation {
@@ -185,9 +181,9 @@ fn check_multi(session: &mut Session, root: &str) {
 
 fn check_reads(session: &mut Session, root: &str) {
     let [a, b, e] = ["a", "a/b", "e"].map(|name| format!("{root}/{name}"));
-    let root_stat = session.call(op::EXISTS, &read_body(root)).body;
-    let a_stat = session.call(op::EXISTS, &read_body(&a)).body;
-    let ephemerals = (op::FILTERED_LIST, read_body(root).write_raw(&[2]));
+    let root_stat = session.call(op::EXISTS, &read_body(root, false)).body;
+    let a_stat = session.call(op::EXISTS, &read_body(&a, false)).body;
+    let ephemerals = (op::FILTERED_LIST, read_body(root, false).write_raw(&[2]));
     let names = |name| {
         JuteWriter::new()
             .write_strings(&[name])
@@ -195,13 +191,13 @@ fn check_reads(session: &mut Session, root: &str) {
     };
     assert_eq!(exchange(session, &ephemerals).body, names("e").0);
 
-    let persistent = read_body(root).write_raw(&[1, 1, 1]);
+    let persistent = read_body(root, false).write_raw(&[1, 1, 1]);
     let reads = [
         ephemerals,
-        (op::GET_DATA, read_body("/missing")),
+        (op::GET_DATA, read_body("/missing", false)),
         (op::LIST_WITH_STATS_AND_DATA, persistent),
         with_int(op::LIST_RECURSIVE, &a, 10),
-        (op::EXISTS, path_body(&format!("{e}2")).write_bool(true)),
+        (op::EXISTS, read_body(&format!("{e}2"), true)),
     ];
     let mut expected = part(JuteWriter::new(), op::GET_CHILDREN2, 0).write_raw(&names("e").0);
     expected = part(expected, op::GET_DATA, NO_NODE);
@@ -277,7 +273,7 @@ pub(crate) fn clickhouse_writes_complete_once_across_kill() -> Result<(), SkipRe
         let stat = stat.unwrap_or_else(|| panic!("round {round}: {reply:?}"));
         assert_eq!(JuteReader(stat).read_stat().version, round + 1);
     }
-    let stat = parse_stat(&session.call(op::EXISTS, &read_body("/counter")));
+    let stat = parse_stat(&session.call(op::EXISTS, &read_body("/counter", false)));
     assert_eq!((stat.version, stat.num_children), (15, 15));
     session.assert_counted_as_kept();
     Ok(())

@@ -6,13 +6,14 @@ use compat_tests::ensemble::{ServerId, wait_for};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     Client, EPHEMERAL, JuteWriter, NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED,
-    NODE_DELETED, RECURSIVE_WATCH, op,
+    NODE_DELETED, RECURSIVE_WATCH, add_watch_body, auth_body, create_body_with_acl, op, path_body,
+    read_body, version_body,
 };
 use rustix::process::Signal;
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::relay::Direction;
-use super::session::{LONG_TIMEOUT_MS, Session, parse_stat, path_body, set_body};
+use super::session::{LONG_TIMEOUT_MS, Session, parse_stat, set_body};
 use super::writer::PipelinedWriter;
 
 pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), SkipReason> {
@@ -31,7 +32,7 @@ pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), Sk
     let writer = &mut sessions[0];
     writer.set("/changed");
     writer.set("/changed");
-    writer.call(op::DELETE, &path_body("/deleted").write_int(-1));
+    writer.call(op::DELETE, &version_body("/deleted", -1));
     for path in ["/created", "/parent/child", "/subtree/child"] {
         writer.create(path, 0);
     }
@@ -63,24 +64,23 @@ pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), Sk
 }
 
 fn create_protected_ephemeral(session: &mut Session, sid: ServerId) {
-    let credentials = JuteWriter::new()
-        .write_int(0)
-        .write_string("digest")
-        .write_string(&format!("user-{sid}:secret"));
+    let credentials = auth_body("digest", &format!("user-{sid}:secret"));
     session.call(op::AUTH, &credentials);
-    let create = path_body(&format!("/private-{sid}"))
-        .write_buffer(None)
-        .write_acl(&[(31, "auth", "")])
-        .write_int(EPHEMERAL);
+    let create = create_body_with_acl(
+        &format!("/private-{sid}"),
+        None,
+        &[(31, "auth", "")],
+        EPHEMERAL,
+    );
     session.call(op::CREATE, &create);
 }
 
 fn add_watches(session: &mut Session) {
-    let watch = |path| path_body(path).write_bool(true);
+    let watch = |path| read_body(path, true);
     session.call(op::GET_DATA, &watch("/changed"));
     session.call(op::GET_DATA, &watch("/deleted"));
     session.call(op::GET_CHILDREN, &watch("/parent"));
-    let recursive = path_body("/subtree").write_int(RECURSIVE_WATCH);
+    let recursive = add_watch_body("/subtree", RECURSIVE_WATCH);
     session.call(op::ADD_WATCH, &recursive);
     session.send(op::EXISTS, &watch("/created"));
     session.receive();

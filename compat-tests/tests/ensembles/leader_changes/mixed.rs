@@ -9,12 +9,12 @@ use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId, wait_for};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, SESSION_MOVED, op};
+use compat_tests::wire::{Client, SESSION_MOVED, op, path_body};
 use ox_check::TxnChange;
 
 use super::cluster::Cluster;
 use super::relay::Direction;
-use super::session::{LONG_TIMEOUT_MS, Session, path_body};
+use super::session::{LONG_TIMEOUT_MS, Session};
 use super::writer::PipelinedWriter;
 
 const APACHE: ServerId = 1;

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::{MemberRole, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{EPHEMERAL, JuteWriter, op};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, op, path_body, read_body};
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::relay::Direction;
-use super::session::{Session, parse_stat, path_body};
+use super::session::{Session, parse_stat};
 
 /// Starts member 1 under a leader that permits no relayed session reports, so that blocking their
 /// connection cuts it off from every quorum.
@@ -90,7 +90,7 @@ pub(crate) fn sync_on_deposed_leader_returns_no_stale_data() -> Result<(), SkipR
     });
     let latest = Session::open(&cluster, leader).set(&path);
 
-    let read = path_body(&path).write_bool(false);
+    let read = read_body(&path, false);
     reader.send(op::EXISTS, &read);
     reader.send(op::SYNC, &path_body(&path));
     reader.send(op::EXISTS, &read);

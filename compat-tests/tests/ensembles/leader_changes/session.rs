@@ -7,7 +7,8 @@ use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId, wait_for};
 use compat_tests::http;
 use compat_tests::server::ServerKind;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, NO_NODE, Reply, Stat, create_request_body, op,
+    Client, JuteReader, JuteWriter, NO_NODE, Reply, Stat, create_request_body, op, path_body,
+    read_body, set_data_body,
 };
 
 use super::cluster::Cluster;
@@ -99,7 +100,7 @@ impl Session {
     #[track_caller]
     pub(crate) fn sync_and_stat(&mut self, path: &str) -> Option<Stat> {
         self.call(op::SYNC, &path_body(path));
-        self.send(op::EXISTS, &path_body(path).write_bool(false));
+        self.send(op::EXISTS, &read_body(path, false));
         let reply = self.receive();
         (reply.error != NO_NODE).then(|| parse_stat(&reply))
     }
@@ -146,13 +147,9 @@ fn read_counters(port: u16) -> BTreeMap<String, u64> {
         .collect()
 }
 
-pub(crate) fn path_body(path: &str) -> JuteWriter {
-    JuteWriter::new().write_string(path)
-}
-
 /// Returns an unconditional setData request, which increments the version each time it is applied.
 pub(crate) fn set_body(path: &str) -> JuteWriter {
-    path_body(path).write_buffer(Some(b"data")).write_int(-1)
+    set_data_body(path, b"data", -1)
 }
 
 #[track_caller]

@@ -6,14 +6,14 @@ use std::time::Duration;
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, EPHEMERAL, PING_XID, op};
+use compat_tests::wire::{Client, EPHEMERAL, PING_XID, add_watch_body, op, read_body};
 
 use super::cluster::{Cluster, SHORT_TICK};
 use super::hung_disk::hang_disk;
-use super::session::{Session, path_body};
+use super::session::Session;
 
 fn watch_recursively(session: &mut Session, path: &str) {
-    session.call(op::ADD_WATCH, &path_body(path).write_int(1));
+    session.call(op::ADD_WATCH, &add_watch_body(path, 1));
 }
 
 /// One lock holder pings but reads no events, and another reads its events but does not ping.
@@ -94,7 +94,7 @@ pub(crate) fn moving_session_gets_only_pings_answered_while_a_disk_hangs() -> Re
         let address = cluster.ensemble.client_address(to);
         let resumed = Client::resume_session(address, old.session, old.timeout_ms);
         let mut client = resumed.expect("the handshake does not wait for the disk");
-        client.send(op::EXISTS, &path_body("/").write_bool(false));
+        client.send(op::EXISTS, &read_body("/", false));
         for _ in 0..3 {
             client.send_ping();
             let reply = client.receive_reply().expect("a response");

@@ -2,10 +2,10 @@
 //! order.
 
 use compat_tests::ensemble::ServerId;
-use compat_tests::wire::{SEQUENTIAL, op};
+use compat_tests::wire::{SEQUENTIAL, op, path_body};
 
 use super::cluster::Cluster;
-use super::session::{Session, parse_stat, path_body, set_body};
+use super::session::{Session, parse_stat, set_body};
 
 pub(crate) struct PipelinedWriter {
     pub(crate) session: Session,

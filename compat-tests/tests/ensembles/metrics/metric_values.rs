@@ -7,7 +7,7 @@ use compat_tests::http;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, encode_request, op};
+use compat_tests::wire::{Client, create_request_body, encode_request, op, read_body};
 
 /// A server with a Prometheus endpoint.
 struct ScrapedServer {
@@ -36,10 +36,6 @@ impl ScrapedServer {
     }
 }
 
-fn read_request(path: &str, watch: bool) -> JuteWriter {
-    JuteWriter::new().write_string(path).write_bool(watch)
-}
-
 pub(crate) fn subtree_figures_are_exact() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let scraped = ScrapedServer::start(home.path())?;
@@ -47,12 +43,12 @@ pub(crate) fn subtree_figures_are_exact() -> Result<(), SkipReason> {
     client.create("/big", b"", 0);
     client.create("/big/a", b"", 0);
     client.create("/big/a/b", b"12345", 0);
-    super::set_data(&mut client, "/big/a/b", &[7; 90_000]);
+    client.set_data("/big/a/b", &[7; 90_000]);
     for n in 0..30 {
         client.create(&format!("/small{n}"), b"", 0);
     }
-    client.call_expecting_success(op::GET_CHILDREN, &read_request("/big/a", true));
-    client.call_expecting_success(op::GET_DATA, &read_request("/big", true));
+    client.watch(op::GET_CHILDREN, "/big/a");
+    client.call_expecting_success(op::GET_DATA, &read_body("/big", true));
     let figure = |name| scraped.value(&format!("zk_ext_subtree_{name}{{path=\"/big\"}}"));
     assert_eq!(
         ["znodes", "bytes", "watches"].map(figure),
@@ -105,7 +101,7 @@ pub(crate) fn namespace_traffic_follows_acls() -> Result<(), SkipReason> {
     );
     // The first read follows a write, so the request processor serves it.
     let create = encode_request(100, op::CREATE, &create_request_body("/app/x", b"", 0));
-    let read = encode_request(101, op::GET_DATA, &read_request("/app", false));
+    let read = encode_request(101, op::GET_DATA, &read_body("/app", false));
     client.connection().send(&[create, read].concat());
     let errors = [(); 2].map(|()| client.receive_reply().expect("receive a reply").error);
     assert_eq!(errors, [-125, 0]);
@@ -123,10 +119,7 @@ pub(crate) fn namespace_traffic_follows_acls() -> Result<(), SkipReason> {
         wait_for(name, || (value(name) == Some(expected)).then_some(()));
     }
 
-    let acl = JuteWriter::new()
-        .write_string("/")
-        .write_acl(&[(31, "digest", "ann:hash")]);
-    client.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
+    client.set_acl("/", &[(31, "digest", "ann:hash")]);
     assert_eq!(value("read_per_namespace_count"), None);
     Ok(())
 }

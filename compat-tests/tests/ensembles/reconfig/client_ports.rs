@@ -7,9 +7,9 @@ use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::{MemberPorts, ReservedPort};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, ReceiveResult, WAIT_TIMEOUT, op};
+use compat_tests::wire::{Client, ReceiveResult, WAIT_TIMEOUT, op, reconfig_body};
 
-use super::{ensemble_builder_with_one_initial_voter, reconfig_body, reconfigure_with_retries};
+use super::{ensemble_builder_with_one_initial_voter, reconfigure_with_retries};
 
 /// After a reconfiguration changes a server's client address, the server listens on the new port.
 /// Existing connections to the old port stay open.

@@ -19,7 +19,7 @@ use compat_tests::programs;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, op};
+use compat_tests::wire::{Client, JuteReader, Reply, op, reconfig_body};
 
 const WRITER_COUNT: usize = 4;
 
@@ -173,21 +173,6 @@ fn reconfigure_with_retries(
             other => panic!("{joining:?} {leaving:?}: error {other}"),
         }
     })
-}
-
-fn reconfig_body(
-    joining: Option<&str>,
-    leaving: Option<&str>,
-    members: Option<&str>,
-    version: i64,
-) -> JuteWriter {
-    let text = |text: Option<&str>| text.map(str::to_owned);
-    [joining, leaving, members]
-        .into_iter()
-        .fold(JuteWriter::new(), |fields, it| {
-            fields.write_buffer(text(it).as_deref().map(str::as_bytes))
-        })
-        .write_long(version)
 }
 
 fn config_text(reply: &Reply) -> String {
@@ -399,10 +384,7 @@ fn a_reconfiguration_fires_watches_and_keeps_existing_data() -> Result<(), SkipR
     ensemble.wait_until_serving(1);
     let mut client = Client::connect(ensemble.client_address(1));
     client.create("/kept", b"data", 0);
-    let watch = JuteWriter::new()
-        .write_string(CONFIG_ZNODE_PATH)
-        .write_bool(true);
-    client.call_expecting_success(op::GET_DATA, &watch);
+    client.watch(op::GET_DATA, CONFIG_ZNODE_PATH);
     ensemble.start(2)?;
     let line = format!("server.2={}", ensemble.server_line(2));
     let text = reconfigure_with_retries(&ensemble, Some(&line), None);

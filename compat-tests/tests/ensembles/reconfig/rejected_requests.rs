@@ -5,9 +5,9 @@ use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::ports::MemberPorts;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteWriter, op, set_acl_body};
+use compat_tests::wire::{AUTH_XID, Client, JuteWriter, op, reconfig_body, set_acl_body};
 
-use super::{CONFIG_ZNODE_PATH, reconfig_body};
+use super::CONFIG_ZNODE_PATH;
 
 /// Checks that Oxkeeper and Apache ZooKeeper reject invalid reconfig requests in the same way, with
 /// reconfiguration enabled and disabled.
@@ -204,7 +204,7 @@ fn collect_authorization_results(kind: ServerKind) -> Result<Vec<i32>, SkipReaso
             .write_int(0)
             .write_string("digest")
             .write_buffer(Some(name));
-        assert_eq!(client.call_with_xid(-4, op::AUTH, &body).error, 0);
+        assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &body).error, 0);
         client
     };
     let nothing = reconfig_body(None, None, None, -1);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::wait_for;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, ReceiveResult, connect_request, op, session_password,
+    Client, JuteReader, ReceiveResult, connect_request, op, path_body, session_password,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -152,7 +152,7 @@ impl ObservedClient<'_> {
             Load::Writes(bytes) => (bytes, REQUEST_INTERVAL),
             Load::Saturated => (100, Duration::ZERO),
         };
-        let path = JuteWriter::new().write_string(PATH);
+        let path = path_body(PATH);
         let (opcode, request) = match self.load {
             Load::Reads => (op::EXISTS, path.write_bool(false)),
             _ => (

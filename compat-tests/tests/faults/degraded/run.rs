@@ -13,7 +13,7 @@ use compat_tests::faults::tracer::require_strace;
 use compat_tests::hosts::PrivateHostsFile;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::Client;
 use rustix::process::Signal;
 
 use super::client::{EndOfRun, ObservedClient, PATH, Progress};
@@ -243,7 +243,7 @@ impl Lab {
 fn assert_no_write_is_lost(ensemble: &Ensemble, progress: &Progress) {
     for sid in ensemble.active_members() {
         let mut client = Client::connect(ensemble.client_address(sid));
-        client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string(PATH));
+        client.sync(PATH);
         let (_, stat) = client.get(PATH).expect("the znode exists");
         let lost = progress.writes.find_lost(stat.version);
         assert_eq!(lost, None, "server {sid} lacks an acknowledged write");

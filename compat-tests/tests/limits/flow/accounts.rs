@@ -6,7 +6,7 @@ use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::server::Server;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    BAD_VERSION, Client, JuteWriter, PERSISTENT, Request, op, request, set_data_body,
+    BAD_VERSION, Client, PERSISTENT, Request, op, path_body, request, set_data_body,
 };
 
 use super::fixture::{
@@ -50,7 +50,7 @@ pub(super) fn accounts_are_released_after_failed_writes() -> Result<(), SkipReas
 pub(super) fn accounts_are_released_after_syncs() -> Result<(), SkipReason> {
     let members = Members::start()?;
     let [write, read] = write_and_read();
-    let sync = (op::SYNC, JuteWriter::new().write_string(PATH));
+    let sync = (op::SYNC, path_body(PATH));
     let requests = [write, read.clone(), sync, read];
     let (mut client, pipeline) = queue_reads(members.follower(), &members.sync, &requests);
     members.sync.release();

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use compat_tests::wire::{
-    Client, EVENT_XID, JuteReader, JuteWriter, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT,
-    op, request,
+    Client, EVENT_XID, JuteReader, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT,
+    add_watch_body, op, request,
 };
 
 use super::fixture::{LONG_SESSION_MS, call, connect};
@@ -108,6 +108,5 @@ pub(super) enum WatchMode {
 
 /// Returns an addWatch request.
 pub(super) fn add_watch(path: &str, mode: WatchMode) -> Request {
-    let body = JuteWriter::new().write_string(path);
-    (op::ADD_WATCH, body.write_int(mode as i32))
+    (op::ADD_WATCH, add_watch_body(path, mode as i32))
 }

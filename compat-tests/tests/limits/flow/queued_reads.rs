@@ -3,7 +3,7 @@
 use compat_tests::faults::slow_sync::SlowSync;
 use compat_tests::server::Server;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{EPHEMERAL, JuteWriter, PERSISTENT, Request, op, request};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, PERSISTENT, Request, op, path_body, request};
 
 use super::fixture::{
     LONG_SESSION_MS, MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted,
@@ -20,7 +20,7 @@ fn write() -> Request {
 }
 
 fn reads_of_every_kind() -> Vec<(&'static str, Vec<Request>)> {
-    let path_only = |opcode| (opcode, JuteWriter::new().write_string(PATH));
+    let path_only = |opcode| (opcode, path_body(PATH));
     let read = |opcode| request::read(opcode, PATH, false);
     let mut kinds = vec![
         ("getData", vec![read(op::GET_DATA)]),

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use compat_tests::wire::{Client, JuteWriter, PERSISTENT, Request, op, request};
+use compat_tests::wire::{
+    Client, JuteWriter, PERSISTENT, Request, add_watch_body, op, path_body, request,
+};
 
 use super::run::{READS_IN_FLIGHT, Run};
 
@@ -36,7 +38,7 @@ impl Kind {
     }
 
     fn add(self, path: &str) -> Request {
-        let add_watch = |mode| JuteWriter::new().write_string(path).write_int(mode);
+        let add_watch = |mode| add_watch_body(path, mode);
         match self {
             Self::Data => request::read(op::GET_DATA, path, true),
             Self::Exists => request::read(op::EXISTS, path, true),
@@ -53,8 +55,7 @@ impl Kind {
             Self::Persistent => 4,
             Self::Recursive => 5,
         };
-        let body = JuteWriter::new().write_string(path).write_int(watcher_type);
-        (op::REMOVE_WATCHES, body)
+        (op::REMOVE_WATCHES, path_body(path).write_int(watcher_type))
     }
 
     fn fire(self, path: &str) -> Request {

@@ -3,8 +3,8 @@
 use std::io;
 
 use compat_tests::wire::{
-    AclEntry, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, Request, SEQUENTIAL,
-    create_request_body, op, request, set_acl_body,
+    AclEntry, EPHEMERAL, JuteReader, PERSISTENT, Request, SEQUENTIAL, create_request_body, op,
+    path_body, request, set_acl_body, version_body,
 };
 
 use super::run::{READS_IN_FLIGHT, Run};
@@ -29,7 +29,7 @@ pub(super) fn one_large_session(run: &mut Run<'_>) -> io::Result<()> {
         let creates = paths.iter().map(|path| request::create(path, EPHEMERAL));
         owners[0].try_call(request::multi(creates))?;
     }
-    let list = (op::GET_EPHEMERALS, JuteWriter::new().write_string("/"));
+    let list = (op::GET_EPHEMERALS, path_body("/"));
     let listed = run.measure("listing", |_| owners[0].try_call(list))?;
     assert_eq!(JuteReader(&listed).read_strings().len(), run.size);
     run.measure_close(owners)?;
@@ -43,13 +43,13 @@ pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
         Vec::from_iter(users.map(|user| format!("{role}{:06}-{user:06}:hash", run.size)))
     });
     let create = |(path, user): (&String, &String)| {
-        let body = JuteWriter::new().write_string(path).write_buffer(None);
+        let body = path_body(path).write_buffer(None);
         let acl = acl_with(std::slice::from_ref(user));
         (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
     };
     let set_acl =
         |path: &str, users: &[String]| (op::SET_ACL, set_acl_body(path, &acl_with(users), -1));
-    let get_acl = |path: &String| (op::GET_ACL, JuteWriter::new().write_string(path));
+    let get_acl = |path: &String| (op::GET_ACL, path_body(path));
 
     let creates = paths.iter().zip(&owners).map(create);
     run.measure_requests("creating with distinct ACLs", creates)?;
@@ -123,7 +123,7 @@ pub(super) fn multis(run: &mut Run<'_>) -> io::Result<()> {
     let each = |request: fn(&str) -> Request| paths.iter().map(move |path| request(path));
     let creates = || each(|path| request::create(path, PERSISTENT));
     let updates = || each(|path| request::set_data(path, b"changed"));
-    let checks = each(|path| (op::CHECK, JuteWriter::new().write_string(path).write_int(1)));
+    let checks = each(|path| (op::CHECK, version_body(path, 1)));
     let (_, reads) = request::multi(each(|path| request::read(op::GET_DATA, path, false)));
     let repeated = |request: Request| request::multi(vec![request; paths.len()]);
 

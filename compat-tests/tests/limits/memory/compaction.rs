@@ -7,10 +7,12 @@ use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::seeded_rng;
 use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary, require_oxkeeper};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, EPHEMERAL, JuteWriter, create_request_body, op};
+use compat_tests::wire::{
+    Client, EPHEMERAL, JuteWriter, create_body_with_acl, create_request_body, op, version_body,
+};
 use rand::RngExt;
 
-use super::{delete_body, send_all};
+use super::send_all;
 
 fn setup(home: &Path) -> Result<ServerSetup, SkipReason> {
     require_oxkeeper()?;
@@ -62,7 +64,7 @@ pub(super) fn cgroup_drifting_values_fit_in_512_mib() -> Result<(), SkipReason> 
         let creates = znodes.iter().map(|(znode, _)| create(znode));
         send_all(&mut client, op::CREATE, creates);
         let deleted = znodes.iter().filter(|(_, stays)| !stays);
-        let deletes = deleted.map(|((path, _), _)| delete_body(path));
+        let deletes = deleted.map(|((path, _), _)| version_body(path, -1));
         send_all(&mut client, op::DELETE, deletes);
     }
     wait_for_compaction(&server, &mut client, fresh, 150);
@@ -78,7 +80,7 @@ fn check_spike(count: usize, create: impl Fn(&str) -> JuteWriter) -> Result<(), 
     let mut client = Client::connect(server.address());
     let creates = paths(|_| true).map(|path| create(&path));
     send_all(&mut client, op::CREATE, creates);
-    let deletes = paths(|n| n % 20 != 0).map(|path| delete_body(&path));
+    let deletes = paths(|n| n % 20 != 0).map(|path| version_body(&path, -1));
     send_all(&mut client, op::DELETE, deletes);
     // The allocator keeps its metadata for the peak, which is large relative to so small a tree.
     wait_for_compaction(&server, &mut client, fresh, 200);
@@ -92,7 +94,6 @@ pub(super) fn spike_of_znodes_is_returned() -> Result<(), SkipReason> {
 pub(super) fn spike_of_ephemerals_with_acls_is_returned() -> Result<(), SkipReason> {
     check_spike(600_000, |path| {
         let id = format!("{path}:password-hash");
-        let body = JuteWriter::new().write_string(path).write_buffer(None);
-        body.write_acl(&[(31, "digest", &id)]).write_int(EPHEMERAL)
+        create_body_with_acl(path, None, &[(31, "digest", &id)], EPHEMERAL)
     })
 }

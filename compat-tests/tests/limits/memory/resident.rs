@@ -13,9 +13,9 @@ use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, create_request_body, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, create_request_body, op, version_body};
 
-use super::{ZNODE_DATA, delete_body, send_all};
+use super::{ZNODE_DATA, send_all};
 
 const ZNODES_PER_MIB: usize = (1 << 20) / ZNODE_DATA.len();
 
@@ -36,7 +36,7 @@ fn grow(client: &mut Client, prefix: &str, mib: usize) {
 fn churn(client: &mut Client, mib: usize) {
     for _ in 0..mib {
         grow(client, "churn", 1);
-        let deletes = paths("churn", 1).map(|path| delete_body(&path));
+        let deletes = paths("churn", 1).map(|path| version_body(&path, -1));
         send_all(client, op::DELETE, deletes);
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn cgroup_growth_is_rejected_before_the_kernel_kills() -> Result<(), 
 
     let mut other = Client::connect(server.address());
     other.create("/lock", b"", EPHEMERAL);
-    let deletes = paths("first", 150).map(|path| delete_body(&path));
+    let deletes = paths("first", 150).map(|path| version_body(&path, -1));
     send_all(&mut other, op::DELETE, deletes);
     server.wait_for_log("resident memory alarm cleared");
     grow(&mut other, "again", 100);

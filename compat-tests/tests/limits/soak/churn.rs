@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteReader, JuteWriter, PERSISTENT, RECURSIVE_WATCH, Request, op, request,
+    Client, EPHEMERAL, JuteReader, PERSISTENT, RECURSIVE_WATCH, Request, add_watch_body,
+    create_body_with_acl, op, path_body, request,
 };
 
 const RESIDENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,12 +66,11 @@ impl Churn {
     fn visit(&self, member: usize, root: &str) -> io::Result<()> {
         let number = self.sessions;
         let mut client = Client::try_connect(self.addresses[member], VISITOR_TIMEOUT)?;
-        let recursive = JuteWriter::new().write_string(root);
         client.send_all(&[
             request::create(&format!("{SESSIONS_PATH}/{number}"), EPHEMERAL),
             request::read(op::GET_DATA, SESSIONS_PATH, true),
             request::read(op::GET_CHILDREN, root, true),
-            (op::ADD_WATCH, recursive.write_int(RECURSIVE_WATCH)),
+            (op::ADD_WATCH, add_watch_body(root, RECURSIVE_WATCH)),
             request::read(op::EXISTS, &format!("/missing-{number}"), true),
         ])?;
         client.receive_rejection()?;
@@ -94,8 +94,10 @@ fn create_and_watch(client: &mut Client, root: &str, round: usize) -> io::Result
     let create = |path: &String| -> Request {
         let user = format!("{path}:hash");
         let acl = [(31, "world", "anyone"), (31, "digest", user.as_str())];
-        let body = JuteWriter::new().write_string(path).write_buffer(None);
-        (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
+        (
+            op::CREATE,
+            create_body_with_acl(path, None, &acl, PERSISTENT),
+        )
     };
     let creates = [request::create(root, PERSISTENT)].into_iter();
     let mut requests = vec![request::multi(creates.chain(paths.iter().map(create)))];
@@ -112,7 +114,7 @@ fn create_and_watch(client: &mut Client, root: &str, round: usize) -> io::Result
 
 fn delete_old_rounds(client: &mut Client) -> io::Result<()> {
     // The previous round ran on another member.
-    client.send_all(&[(op::SYNC, JuteWriter::new().write_string("/"))])?;
+    client.send_all(&[(op::SYNC, path_body("/"))])?;
     let children = client.try_call(request::read(op::GET_CHILDREN, "/", true))?;
     let mut rounds = JuteReader(&children).read_strings();
     rounds.retain(|name| name.starts_with(ROUND_PREFIX));

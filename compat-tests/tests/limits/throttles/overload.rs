@@ -4,7 +4,7 @@ use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{BAD_ARGUMENTS, Client, JuteWriter, create_request_body, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, create_request_body, op};
 
 /// A value of which two exceed a limit of 1 MiB.
 fn large_value() -> Vec<u8> {
@@ -41,10 +41,7 @@ pub(crate) fn leader_rejects_growth_until_data_is_deleted() -> Result<(), SkipRe
 
     let mut other = Client::connect(ensemble.client_address(follower));
     assert!(other.get("/b").is_some());
-    other.call_expecting_success(
-        op::DELETE,
-        &JuteWriter::new().write_string("/b").write_int(-1),
-    );
+    other.delete("/b");
     assert_eq!(alarm(), 0.0);
     writer.create("/c", b"", 0);
     wait_for_log("memory alarm cleared");

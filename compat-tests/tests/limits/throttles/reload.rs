@@ -9,7 +9,7 @@ use compat_tests::mntr::fetch_metric;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, JuteWriter, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, EPHEMERAL, op, read_body};
 use rustix::process::Signal;
 
 use super::overload::try_create;
@@ -65,7 +65,7 @@ pub(crate) fn sighup_applies_limits_and_log_level() -> Result<(), SkipReason> {
     assert_eq!(try_create(&mut client, "/a", EPHEMERAL), 0);
     assert_eq!(try_create(&mut client, "/b", EPHEMERAL), BAD_ARGUMENTS);
 
-    let exists = JuteWriter::new().write_string("/slow").write_bool(false);
+    let exists = read_body("/slow", false);
     for _ in 0..500 {
         other.send(op::EXISTS, &exists);
     }

@@ -1,7 +1,8 @@
 //! The znodes of one run, and the requests with which a client uses them.
 
 use compat_tests::wire::{
-    EPHEMERAL, JuteWriter, PERSISTENT, RECURSIVE_WATCH, Request, create_request_body, op, request,
+    EPHEMERAL, PERSISTENT, RECURSIVE_WATCH, Request, add_watch_body, create_request_body, op,
+    path_body, request, version_body,
 };
 
 use super::plan::{Group, Operation, Plan, Watch};
@@ -84,8 +85,10 @@ impl<'a> Requests<'a> {
         let Some(Watch::Recursive(source)) = self.group().watch else {
             return None;
         };
-        let body = JuteWriter::new().write_string(&self.subtree.group_path(source));
-        Some((op::ADD_WATCH, body.write_int(RECURSIVE_WATCH)))
+        Some((
+            op::ADD_WATCH,
+            add_watch_body(&self.subtree.group_path(source), RECURSIVE_WATCH),
+        ))
     }
 
     pub(super) fn take_next(&mut self) -> (Operation, Request) {
@@ -109,11 +112,10 @@ impl<'a> Requests<'a> {
                 }
                 _ => request::read(op::EXISTS, &read_path, false),
             },
-            Operation::Sync => (op::SYNC, JuteWriter::new().write_string("/")),
+            Operation::Sync => (op::SYNC, path_body("/")),
             Operation::SetData => set_data(),
             Operation::Multi => {
-                let check = JuteWriter::new().write_string(&read_path).write_int(0);
-                request::multi([(op::CHECK, check), set_data()])
+                request::multi([(op::CHECK, version_body(&read_path, 0)), set_data()])
             }
             Operation::Lock => {
                 self.holds_lock = !self.holds_lock;

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 
 use compat_tests::server::Server;
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{Client, JuteReader, JuteWriter, ReceiveResult, WAIT_TIMEOUT, op};
+use compat_tests::wire::{
+    AUTH_XID, Client, JuteReader, JuteWriter, ReceiveResult, WAIT_TIMEOUT, auth_body, op,
+    path_body, read_body,
+};
 use ox_sasl::{DigestInitiator, ExpectedRspauth, SaslService};
 use ox_secret::Secret;
 
@@ -86,8 +89,10 @@ impl SaslExchange {
     }
 
     fn read(&mut self, path: &str) {
-        let body = JuteWriter::new().write_string(path).write_bool(false);
-        let error = self.client.call(op::GET_DATA, &body).error;
+        let error = self
+            .client
+            .call(op::GET_DATA, &read_body(path, false))
+            .error;
         self.transcript.push(format!("get {error}"));
     }
 
@@ -103,10 +108,7 @@ impl SaslExchange {
     /// identities.
     fn send_probe_request(&mut self) -> &mut Self {
         if self.is_open {
-            self.client.send(
-                op::EXISTS,
-                &JuteWriter::new().write_string("/").write_bool(false),
-            );
+            self.client.send(op::EXISTS, &read_body("/", false));
             let outcome = match self.client.receive_reply() {
                 Err(_) => "closed".to_owned(),
                 Ok(reply) => format!("exists {}", reply.error),
@@ -458,9 +460,8 @@ const BASIC_CASES: &[ExchangeCase] = &[
         exchange.send_token(valid.as_bytes());
     }),
     ("by digest", |exchange| {
-        let packet = JuteWriter::new().write_int(0).write_string("digest");
-        let packet = packet.write_buffer(Some(b"bob:bobsecret"));
-        let reply = exchange.client.call_with_xid(-4, op::AUTH, &packet);
+        let packet = auth_body("digest", "bob:bobsecret");
+        let reply = exchange.client.call_with_xid(AUTH_XID, op::AUTH, &packet);
         exchange.transcript.push(format!("digest {}", reply.error));
     }),
 ];
@@ -512,11 +513,9 @@ pub(super) fn a_client_that_fails_may_stay_connected() -> Result<(), SkipReason>
 /// Test cases that create, read and write a znode that only `sasl:reader` may read.
 const READER_ACL_CASES: &[ExchangeCase] = &[
     ("made", |exchange| {
-        let body = JuteWriter::new()
-            .write_string("/for-reader")
-            .write_buffer(Some(b"x"));
-        let body = body.write_acl(&[(1, "sasl", "reader")]).write_int(0);
-        exchange.client.call_expecting_success(op::CREATE, &body);
+        exchange
+            .client
+            .create_with_acl("/for-reader", b"x", &[(1, "sasl", "reader")]);
     }),
     ("read anonymously", |exchange| exchange.read("/for-reader")),
     ("read by bob", |exchange| {
@@ -529,10 +528,7 @@ const READER_ACL_CASES: &[ExchangeCase] = &[
         exchange.send_token(b"");
         let (valid, _) = exchange.valid_response();
         exchange.send_token(valid.as_bytes());
-        let body = JuteWriter::new()
-            .write_string("/for-reader")
-            .write_buffer(None)
-            .write_int(-1);
+        let body = path_body("/for-reader").write_buffer(None).write_int(-1);
         let error = exchange.client.call(op::SET_DATA, &body).error;
         exchange.transcript.push(format!("set {error}"));
     }),

@@ -9,11 +9,11 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
     ALL_PERMISSIONS, AUTH_XID, BAD_ARGUMENTS, Client, JuteWriter, NO_AUTH, OPEN_ACL,
-    READ_PERMISSION, SET_WATCHES_XID, UNIMPLEMENTED, create_request_body, encode_request, op,
-    set_acl_body, set_data_body,
+    READ_PERMISSION, SET_WATCHES_XID, UNIMPLEMENTED, auth_body, create_request_body,
+    encode_request, op, path_body, set_acl_body, set_data_body,
 };
 
-use super::{CREATOR_ONLY_ACL, connect_as_owner, create_znode, set_acl, start};
+use super::{CREATOR_ONLY_ACL, connect_as_owner, start};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -27,16 +27,11 @@ pub(super) fn tests() -> Vec<TestCase> {
     ]
 }
 
-fn auth_body(scheme: &str, credentials: &str) -> JuteWriter {
-    let body = JuteWriter::new().write_int(0);
-    body.write_string(scheme).write_string(credentials)
-}
-
 fn cve_2026_59739_restored_watches_require_read_permission() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
-    create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);
-    create_znode(&mut owner, "/open", OPEN_ACL);
+    owner.create_with_acl("/closed", b"", CREATOR_ONLY_ACL);
+    owner.create_with_acl("/open", b"", OPEN_ACL);
     // The first three lists have the data, exists and child watches.
     for (opcode, list_count) in [(op::SET_WATCHES, 3), (op::SET_WATCHES2, 5)] {
         for filled in 0..3 {
@@ -61,9 +56,9 @@ fn cve_2026_59739_restored_watches_require_read_permission() -> Result<(), SkipR
 fn cve_2026_79993_client_cannot_send_delete_container() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
-    create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);
-    create_znode(&mut owner, "/closed/empty", CREATOR_ONLY_ACL);
-    let body = JuteWriter::new().write_string("/closed/empty");
+    owner.create_with_acl("/closed", b"", CREATOR_ONLY_ACL);
+    owner.create_with_acl("/closed/empty", b"", CREATOR_ONLY_ACL);
+    let body = path_body("/closed/empty");
     let reply = Client::connect(server.address()).call(op::DELETE_CONTAINER, &body);
     assert_eq!(owner.get_children("/closed"), ["empty"]);
     assert_eq!(reply.error, UNIMPLEMENTED);
@@ -81,7 +76,7 @@ fn cve_2026_84439_audit_fields_cannot_be_forged() -> Result<(), SkipReason> {
     let login = auth_body("digest", "eve\tresult=failure:secret");
     assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &login).error, 0);
     let id = "bob\toperation=delete\tznode=/forged:hash";
-    set_acl(&mut client, "/", &[(ALL_PERMISSIONS, "digest", id)]);
+    client.set_acl("/", &[(ALL_PERMISSIONS, "digest", id)]);
     let line = wait_for("the audit event", || {
         let log = fs::read_to_string(home.path().join("audit.log")).ok()?;
         let mut lines = log.split_inclusive('\n');
@@ -117,7 +112,7 @@ fn cve_2026_84501_ensemble_name_cannot_forge_a_log_line() -> Result<(), SkipReas
 fn cve_2026_100235_revocation_applies_to_the_next_write() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let mut client = Client::connect(server.address());
-    create_znode(&mut client, "/a", OPEN_ACL);
+    client.create_with_acl("/a", b"", OPEN_ACL);
     let read_only = [(READ_PERMISSION, "world", "anyone")];
     let requests = [
         encode_request(10, op::SET_ACL, &set_acl_body("/a", &read_only, -1)),

@@ -8,7 +8,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
-use super::super::{create_with_acl, run, setup, temporary_dir, write_file};
+use super::super::{run, setup, temporary_dir, write_file};
 use super::{start, stop};
 
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
@@ -73,7 +73,7 @@ pub(super) fn run_uses_the_flags_of_a_canary() -> Result<(), SkipReason> {
     let server = setup(ServerKind::Oxkeeper, dir)
         .with_config("authProvider.1", SASL_PROVIDER)
         .start()?;
-    create_with_acl(&mut Client::connect(server.address()), "/a", "sasl", "ann");
+    Client::connect(server.address()).create_with_acl("/a", b"restricted", &[(31, "sasl", "ann")]);
     let config = fs::read_to_string(dir.join("zoo.cfg")).expect("read zoo.cfg");
     write_file(dir.join("copy.cfg"), &config.replace("authProvider", "#"));
     run(dir, "trial check copy.cfg").expect_exit(3, &["blocker: the ACL scheme sasl"]);

@@ -16,7 +16,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, op, set_data_body};
+use compat_tests::wire::Client;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::super::{command, run, temporary_dir};
@@ -70,7 +70,7 @@ fn shadow_frozen_with_quorum_tls_is_dropped() -> Result<(), SkipReason> {
     frozen.process.send_signal(Signal::STOP);
     // This exceeds the socket buffers, so that the leader's writer blocks.
     for _ in 0..32 {
-        client.call_expecting_success(op::SET_DATA, &set_data_body("/large", &data, -1));
+        client.set_data("/large", &data);
     }
     client.close();
     let status = wait_for("the frozen shadow to be killed", || {

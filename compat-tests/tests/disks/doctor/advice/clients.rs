@@ -8,7 +8,8 @@ use compat_tests::faults::tracer::require_strace;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::wire::{
-    Client, JuteWriter, RECURSIVE_WATCH, SEQUENTIAL, WAIT_TIMEOUT, connect_request, op,
+    Client, JuteWriter, RECURSIVE_WATCH, SEQUENTIAL, WAIT_TIMEOUT, add_watch_body, connect_request,
+    op,
 };
 
 use super::Scenario;
@@ -206,9 +207,7 @@ fn watch_recursively(incident: &mut Incident) -> Outcome {
     client.close();
     incident.reload(&advice.command("maxWatches"), "1000");
     let mut client = incident.connect();
-    let request = JuteWriter::new()
-        .write_string("/jobs")
-        .write_int(RECURSIVE_WATCH);
+    let request = add_watch_body("/jobs", RECURSIVE_WATCH);
     client.call_expecting_success(op::ADD_WATCH, &request);
     client.create("/jobs/7", b"", 0);
     assert_eq!(client.receive_event().path, "/jobs/7");

@@ -8,7 +8,6 @@ use compat_tests::faults::disk::Tmpfs;
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::tracer::SyscallFault;
 use compat_tests::server::oxkeeper_binary;
-use compat_tests::wire::{op, set_data_body};
 
 use super::Scenario;
 use super::incident::{Incident, Outcome};
@@ -114,8 +113,7 @@ fn free_disk_space(incident: &mut Incident) -> Outcome {
     let mut client = incident.connect();
     client.create("/large", b"", 0);
     for size in [900_000, 900_000, 900_000, 900_000, 0] {
-        let request = set_data_body("/large", &vec![b'x'; size], -1);
-        client.call_expecting_success(op::SET_DATA, &request);
+        client.set_data("/large", &vec![b'x'; size]);
     }
     client.close();
     for _ in 0..5 {

@@ -14,7 +14,7 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::tree;
 use compat_tests::txnlog::{adler32, files_with_prefix, newest_snapshot_zxid, wait_until_logged};
-use compat_tests::wire::{Client, JuteReader, JuteWriter, op};
+use compat_tests::wire::{Client, JuteReader};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -184,8 +184,7 @@ impl Incident {
 
     pub(super) fn delete(&self, znode: &str) {
         let mut client = self.connect();
-        let request = JuteWriter::new().write_string(znode).write_int(-1);
-        client.call_expecting_success(op::DELETE, &request);
+        client.delete(znode);
         client.close();
     }
 

@@ -15,7 +15,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, print_line};
 use compat_tests::txnlog;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, create_request_body, op, set_acl_body, set_data_body,
+    Client, JuteReader, JuteWriter, create_request_body, op, path_body, read_body, set_acl_body,
+    set_data_body, version_body,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -161,8 +162,7 @@ struct Writer {
 impl Writer {
     /// Returns the server's last zxid.
     fn sync(&mut self) -> i64 {
-        let root = JuteWriter::new().write_string("/");
-        self.client.call_expecting_success(op::SYNC, &root).zxid
+        self.client.sync("/").zxid
     }
 
     fn prepare(&mut self, has_quota: bool) {
@@ -190,8 +190,7 @@ impl Writer {
     }
 
     fn children(&mut self, path: &str) -> Vec<String> {
-        let list = JuteWriter::new().write_string(path).write_bool(false);
-        let reply = self.client.call(op::GET_CHILDREN, &list);
+        let reply = self.client.call(op::GET_CHILDREN, &read_body(path, false));
         let mut names = Vec::new();
         if reply.error == 0 {
             names = JuteReader(&reply.body).read_strings();
@@ -242,9 +241,7 @@ impl Writer {
         let path = format!("{parent}/{}", self.names[self.random.random_range(0..3)]);
         let value = self.value();
         let permissions = self.permissions();
-        let body = JuteWriter::new()
-            .write_string(&path)
-            .write_buffer(Some(&value));
+        let body = path_body(&path).write_buffer(Some(&value));
         let body = body.write_acl(&[(permissions, "world", "anyone")]);
         match self.random.random_range(0..12) {
             0 => self.client.call(op::CREATE, &body.write_int(1)),
@@ -282,8 +279,7 @@ impl Writer {
             self.delete_subtree(&child);
         }
         if path != self.root {
-            let body = JuteWriter::new().write_string(path).write_int(-1);
-            self.client.call(op::DELETE, &body);
+            self.client.call(op::DELETE, &version_body(path, -1));
         }
     }
 

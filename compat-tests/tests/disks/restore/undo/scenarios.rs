@@ -4,7 +4,7 @@ use compat_tests::programs::expect_exit;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_data_body,
+    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, path_body, set_data_body,
 };
 use tempfile::TempDir;
 
@@ -52,14 +52,12 @@ impl Site {
 }
 
 pub(super) fn set(client: &mut Client, path: &str, value: &str) -> i64 {
-    let body = set_data_body(path, value.as_bytes(), -1);
-    client.call_expecting_success(op::SET_DATA, &body).zxid
+    client.set_data(path, value.as_bytes()).zxid
 }
 
 pub(super) fn delete(client: &mut Client, paths: &[&str]) {
     for path in paths {
-        let body = JuteWriter::new().write_string(path).write_int(-1);
-        client.call_expecting_success(op::DELETE, &body);
+        client.delete(path);
     }
 }
 
@@ -244,9 +242,7 @@ pub(in crate::disks::restore) fn undo_refuses_bad_ranges_and_missing_permissions
     let [mut app] = site.connect();
     let auth = JuteWriter::new().write_int(0).write_string("digest");
     app.call_expecting_success(op::AUTH, &auth.write_buffer(Some(b"ann:secret")));
-    let secret = JuteWriter::new()
-        .write_string("/secret")
-        .write_buffer(Some(b"old"));
+    let secret = path_body("/secret").write_buffer(Some(b"old"));
     let secret = secret.write_acl(&[(31, "auth", ""), (1, "world", "anyone")]);
     app.call_expecting_success(op::CREATE, &secret.write_int(0));
     let open = create_request_body("/open", b"old", 0);

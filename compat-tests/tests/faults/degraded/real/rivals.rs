@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use compat_tests::ensemble::wait_for;
-use compat_tests::wire::{Client, JuteReader, JuteWriter, op};
+use compat_tests::wire::{Client, JuteReader, op, read_body};
 
 pub(super) const SESSIONS: &str = "/sessions";
 
@@ -77,8 +77,7 @@ fn poll(member: SocketAddr, observations: &Weak<Mutex<Observations>>) {
 }
 
 fn list(client: &mut Client) -> Option<BTreeSet<String>> {
-    let request = JuteWriter::new().write_string(SESSIONS).write_bool(false);
-    client.send(op::GET_CHILDREN, &request);
+    client.send(op::GET_CHILDREN, &read_body(SESSIONS, false));
     let reply = client.receive_reply().ok()?;
     (reply.error == 0).then(|| BTreeSet::from_iter(JuteReader(&reply.body).read_strings()))
 }

@@ -5,7 +5,9 @@ use std::net::Ipv4Addr;
 
 use compat_tests::ports::ReservedPort;
 use compat_tests::tls::{Stream, TransportSecurity};
-use compat_tests::wire::{JuteReader, JuteWriter, encode_request, new_session_request, op};
+use compat_tests::wire::{
+    JuteReader, JuteWriter, auth_body, encode_request, new_session_request, op,
+};
 use ox_sasl::{DigestInitiator, SaslService};
 use ox_secret::Secret;
 
@@ -203,13 +205,7 @@ impl Caller {
             return Ok(session);
         };
         if scheme != "sasl" {
-            session.send_request(
-                op::AUTH,
-                &JuteWriter::new()
-                    .write_int(0)
-                    .write_string(scheme)
-                    .write_string(secret),
-            )?;
+            session.send_request(op::AUTH, &auth_body(scheme, secret))?;
         }
         // A failed SASL login would close the connection and lose the digest identity.
         if let Some((user @ ("bob" | "root"), password)) = secret.split_once(':')

@@ -7,7 +7,10 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use compat_tests::ensemble::wait_for;
 use compat_tests::tls::Stream;
-use compat_tests::wire::{AclEntry, EPHEMERAL, JuteWriter, OPEN_ACL, op, set_acl_body};
+use compat_tests::wire::{
+    AclEntry, EPHEMERAL, JuteWriter, OPEN_ACL, create_body_with_acl, op, read_body, set_acl_body,
+    set_data_body, version_body,
+};
 
 use super::client_credentials::{Caller, ClientSession, SUPERUSER_CALLER, assert_no_timeout};
 use super::configurations::RunningServer;
@@ -113,29 +116,20 @@ impl StoredSecrets {
         self.set_acl(&top, acl);
         self.create_znode(&format!("{top}/inner"), "", OPEN_ACL, 0);
         self.create_znode(&ephemeral_path(acl_name), "", OPEN_ACL, EPHEMERAL);
-        let watch = JuteWriter::new()
-            .write_string(&ephemeral_path(acl_name))
-            .write_bool(true);
+        let watch = read_body(&ephemeral_path(acl_name), true);
         self.owner.assert_request_succeeds(op::GET_DATA, &watch);
         // Overwritten, and then opened.
         let opened = format!("{top}-opened");
         self.create_znode(&opened, old, acl, 0);
-        self.owner.assert_request_succeeds(
-            op::SET_DATA,
-            &JuteWriter::new()
-                .write_string(&opened)
-                .write_string("")
-                .write_int(-1),
-        );
+        self.owner
+            .assert_request_succeeds(op::SET_DATA, &set_data_body(&opened, b"", -1));
         self.set_acl(&opened, OPEN_ACL);
         // Restricted, deleted, and created again with an open ACL.
         let replaced = format!("{top}-replaced");
         self.create_znode(&replaced, old, OPEN_ACL, 0);
         self.set_acl(&replaced, acl);
-        self.owner.assert_request_succeeds(
-            op::DELETE,
-            &JuteWriter::new().write_string(&replaced).write_int(-1),
-        );
+        self.owner
+            .assert_request_succeeds(op::DELETE, &version_body(&replaced, -1));
         self.create_znode(&replaced, "", OPEN_ACL, 0);
 
         self.create_znode(&format!("/zookeeper/quota{top}"), "", acl, 0);
@@ -148,11 +142,7 @@ impl StoredSecrets {
     }
 
     fn create_znode(&mut self, path: &str, data: &str, acl: &[AclEntry<'_>], flags: i32) {
-        let request = JuteWriter::new()
-            .write_string(path)
-            .write_string(data)
-            .write_acl(acl)
-            .write_int(flags);
+        let request = create_body_with_acl(path, Some(data.as_bytes()), acl, flags);
         self.owner.assert_request_succeeds(op::CREATE, &request);
     }
 
@@ -184,7 +174,7 @@ impl StoredSecrets {
                 .filter(|path| !metrics.contains(*path))
                 .collect();
             for path in &cold {
-                let request = JuteWriter::new().write_string(path).write_bool(false);
+                let request = read_body(path, false);
                 self.owner
                     .send_repeated_request(1000, op::EXISTS, &request)
                     .expect("replies");
@@ -229,10 +219,7 @@ impl StoredSecrets {
     ) -> io::Result<()> {
         let mut session = caller.open_session(stream)?;
         let mut read = |opcode, path: &str| {
-            let reply = session.send_request(
-                opcode,
-                &JuteWriter::new().write_string(path).write_bool(false),
-            );
+            let reply = session.send_request(opcode, &read_body(path, false));
             reply.map(|(error, body)| (error == 0).then_some(body))
         };
         // The stat of a readable ephemeral has the ID of its owner.

@@ -8,7 +8,8 @@ use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{Server, ServerSetup};
 use compat_tests::txnlog;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_acl_body, set_data_body,
+    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_acl_body,
+    set_data_body, version_body,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -103,7 +104,7 @@ pub(super) fn undo_deletion(
             let Some((data, stat)) = other.client.get(&path) else {
                 continue;
             };
-            let delete = JuteWriter::new().write_string(&path).write_int(-1);
+            let delete = version_body(&path, -1);
             let mut multi = JuteWriter::new().write_multi_header(op::DELETE);
             multi = multi.write_raw(&delete.0);
             let is_persistent = stat.ephemeral_owner == 0;
