@@ -31,7 +31,7 @@ use crate::ports::MemberPorts;
 use crate::server::{Server, ServerKind, ServerSetup, StartupFailure};
 use crate::suite::SkipReason;
 use crate::tree::{self, ZnodeState};
-use crate::wire::{Client, op, set_data_body};
+use crate::wire::{Client, create_request_body, op, set_data_body};
 
 /// A server ID.
 pub type ServerId = usize;
@@ -568,7 +568,7 @@ impl Ensemble {
     fn write_until_digest_is_recorded(&self) {
         let mut client = Client::connect(self.client_address(self.wait_for_leader()));
         let path = "/pass-a-digest";
-        let reply = client.call(op::CREATE, &crate::wire::create_request_body(path, b"", 0));
+        let reply = client.call(op::CREATE, &create_request_body(path, b"", 0));
         assert!([0, -110].contains(&reply.error), "create {path}");
         let set = set_data_body(path, b"", -1);
         let mut zxid = reply.zxid;

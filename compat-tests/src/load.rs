@@ -11,7 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 
-use crate::wire::{Client, JuteReader, JuteWriter, op, read_body, set_data_body, version_body};
+use crate::wire::{
+    Client, JuteReader, JuteWriter, create_request_body, op, read_body, request, set_data_body,
+    version_body,
+};
 
 /// The number of requests that a writer keeps in flight.
 const MAX_REQUESTS_IN_FLIGHT: usize = 32;
@@ -155,26 +158,12 @@ fn build_request(subtree: &str, index: usize) -> (i32, JuteWriter) {
             let path = format!("{subtree}/n{}", index - 3);
             (op::DELETE, version_body(&path, 0))
         }
-        7 => {
-            let part = |name: &str| {
-                JuteWriter::new().write_multi_header(op::CREATE).write_raw(
-                    &crate::wire::create_request_body(
-                        &format!("{subtree}/m{index}{name}"),
-                        b"multi",
-                        0,
-                    )
-                    .0,
-                )
-            };
-            let end = JuteWriter::new().write_multi_end();
-            (
-                op::MULTI,
-                part("a").write_raw(&part("b").0).write_raw(&end.0),
-            )
-        }
+        7 => request::multi(["a", "b"].map(|name| {
+            request::create_with_data(&format!("{subtree}/m{index}{name}"), b"multi", 0)
+        })),
         _ => (
             op::CREATE,
-            crate::wire::create_request_body(&format!("{subtree}/n{index}"), &[b'x'; 100], 0),
+            create_request_body(&format!("{subtree}/n{index}"), &[b'x'; 100], 0),
         ),
     }
 }
@@ -221,7 +210,7 @@ impl WriterProgress {
 
     fn create_base_znodes(&self, client: &mut Client) -> std::io::Result<()> {
         for path in [self.subtree.clone(), format!("{}/counter", self.subtree)] {
-            client.send(op::CREATE, &crate::wire::create_request_body(&path, b"", 0));
+            client.send(op::CREATE, &create_request_body(&path, b"", 0));
             let reply = client.receive_reply()?;
             assert_eq!(reply.error, 0, "create {path}");
         }

@@ -17,8 +17,8 @@ use crate::wire::{
     AUTH_XID, BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_AUTH, NO_NODE,
     NODE_CHILDREN_CHANGED, NODE_CREATED, NODE_DATA_CHANGED, NODE_DELETED, NODE_EXISTS, OPEN_ACL,
     SEQUENTIAL, SESSION_EXPIRED, SESSION_MOVED, WAIT_TIMEOUT, WatchEvent, auth_body,
-    connect_request, create_request_body, op, read_body, session_password, set_data_body,
-    set_watches_request_body, version_body,
+    connect_request, create_request_body, multi_body, op, read_body, request, session_password,
+    set_data_body, set_watches_request_body, version_body,
 };
 
 /// The interval between background writes, whose only purpose is to trigger commits.
@@ -140,15 +140,8 @@ fn check_writes_are_visible(ensemble: &Ensemble, subtree: &str) {
         writing.call_expecting_success(op::SET_DATA, &set);
         let delete = version_body(&format!("{path}/gone"), 0);
         writing.call_expecting_success(op::DELETE, &delete);
-        let part = |name: &str| {
-            let header = JuteWriter::new().write_multi_header(op::CREATE);
-            header.write_raw(&create_request_body(&format!("{path}/{name}"), b"multi", 0).0)
-        };
-        let end = JuteWriter::new().write_multi_end();
-        let reply = writing.call_expecting_success(
-            op::MULTI,
-            &part("a").write_raw(&part("b").0).write_raw(&end.0),
-        );
+        let part = |name| request::create_with_data(&format!("{path}/{name}"), b"multi", 0);
+        let reply = writing.call_expecting_success(op::MULTI, &multi_body(["a", "b"].map(part)));
         for client in &mut clients {
             client.sync(&path);
             let (data, stat) = client.get(&path).expect("the znode exists");
@@ -182,13 +175,9 @@ fn check_write_errors(ensemble: &Ensemble, subtree: &str) {
         );
 
         // A multi that fails must leave nothing behind.
-        let good = JuteWriter::new().write_multi_header(op::CREATE);
-        let good = good.write_raw(&create_request_body(&format!("{path}/never"), b"", 0).0);
-        let bad = JuteWriter::new().write_multi_header(op::CHECK);
-        let bad = bad.write_string(&path).write_int(7);
-        let end = JuteWriter::new().write_multi_end();
+        let good = request::create(&format!("{path}/never"), 0);
         // The header of its response shows success, and the results show which part failed.
-        client.call(op::MULTI, &good.write_raw(&bad.0).write_raw(&end.0));
+        client.call(op::MULTI, &multi_body([good, request::check(&path, 7)]));
         assert_eq!(client.get_children(&path), [""; 0], "after a failed multi");
     }
 }

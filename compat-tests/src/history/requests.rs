@@ -4,7 +4,7 @@
 //! linearizability search takes linear time.
 
 use crate::wire::{
-    JuteWriter, create_request_body, op, path_body, read_body, set_data_body, version_body,
+    JuteWriter, create_request_body, op, path_body, read_body, request, set_data_body, version_body,
 };
 
 /// The number of batches after which a writer's sequence repeats.
@@ -61,13 +61,9 @@ pub(super) fn writer_batch(
         3 | 11 => vec![(op::CREATE, create(&own("e"), 1))],
         4 => {
             let paths = ["a", "b"].map(own);
-            let multi = paths.iter().fold(JuteWriter::new(), |multi, path| {
-                multi
-                    .write_multi_header(op::CREATE)
-                    .write_raw(&create(path, 0).0)
-            });
+            let creates = paths.iter().map(|path| (op::CREATE, create(path, 0)));
             vec![
-                (op::MULTI, multi.write_multi_end()),
+                request::multi(creates),
                 get_data(&paths[0]),
                 get_data(&paths[1]),
             ]

@@ -103,6 +103,11 @@ pub fn create_body_with_acl(
         .write_int(flags)
 }
 
+/// Returns the body of a createTTL request with an open ACL.
+pub fn create_ttl_body(path: &str, data: Option<&[u8]>, flags: i32, ttl_ms: i64) -> JuteWriter {
+    create_body_with_acl(path, data, OPEN_ACL, flags).write_long(ttl_ms)
+}
+
 /// Returns the body of a setData request.
 pub fn set_data_body(path: &str, data: &[u8], version: i32) -> JuteWriter {
     path_body(path).write_buffer(Some(data)).write_int(version)

@@ -6,7 +6,12 @@ use super::{JuteWriter, Request, create_request_body, op, set_data_body};
 
 /// Returns a request that creates an empty znode with an open ACL.
 pub fn create(path: &str, flags: i32) -> Request {
-    (op::CREATE, create_request_body(path, b"", flags))
+    create_with_data(path, b"", flags)
+}
+
+/// Returns a request that creates a znode with an open ACL.
+pub fn create_with_data(path: &str, data: &[u8], flags: i32) -> Request {
+    (op::CREATE, create_request_body(path, data, flags))
 }
 
 /// Returns a request that sets the data of any version of a znode.
@@ -17,6 +22,11 @@ pub fn set_data(path: &str, data: &[u8]) -> Request {
 /// Returns a request that deletes any version of a znode.
 pub fn delete(path: &str) -> Request {
     (op::DELETE, version_body(path, -1))
+}
+
+/// Returns an operation of a multi that checks the version of a znode.
+pub fn check(path: &str, version: i32) -> Request {
+    (op::CHECK, version_body(path, version))
 }
 
 /// Returns an exists, getData or getChildren request.

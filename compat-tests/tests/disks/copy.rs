@@ -18,9 +18,7 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree;
-use compat_tests::wire::{
-    AUTH_XID, Client, EPHEMERAL_SEQUENTIAL, JuteWriter, OPEN_ACL, create_body_with_acl, op,
-};
+use compat_tests::wire::{Client, EPHEMERAL_SEQUENTIAL, OPEN_ACL, create_body_with_acl, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![
@@ -213,8 +211,7 @@ fn unreadable_source_or_used_destination_is_refused() -> Result<(), SkipReason> 
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(source.address());
-    let auth = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_with_xid(AUTH_XID, op::AUTH, &auth.write_string("ann:secret"));
+    client.authenticate("ann:secret");
     client.create("/private", b"", 0);
     let path = |name| home.path().join(name).display().to_string();
     let (address, to, credentials) = (source.connect_string(), path("copy"), path("auth"));

@@ -14,8 +14,7 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
-    AclEntry, Client, EPHEMERAL_SEQUENTIAL, OPEN_ACL, create_body_with_acl, create_request_body,
-    op, path_body,
+    AclEntry, Client, EPHEMERAL_SEQUENTIAL, OPEN_ACL, create_body_with_acl, create_request_body, op,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -327,10 +326,9 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
     };
     let cut = text.replace("/app/a-b\n", "/app/a-b\nstray\n");
     let quota = text.replace("/app", "/zookeeper");
-    let secret = path_body("/other");
     let list: &[AclEntry<'_>] = &[(31, "digest", "bob:hash"), (1, "world", "anyone")];
     let mut client = Client::connect(server.address());
-    client.call_expecting_success(op::SET_ACL, &secret.write_acl(list).write_int(-1));
+    client.set_acl("/other", list);
     client.close();
     let zoo = home.path().join("server/zoo.cfg").display().to_string();
     let missing = home.path().join("missing.txt").display().to_string();

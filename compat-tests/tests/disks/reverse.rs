@@ -21,8 +21,9 @@ use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
-    AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, auth_body, create_request_body, op,
-    path_body, set_acl_body, set_data_body, version_body,
+    AclEntry, CONTAINER, Client, JuteReader, OPEN_ACL, PERSISTENT_WITH_TTL, SEQUENTIAL,
+    create_body_with_acl, create_request_body, create_ttl_body, multi_body, op, path_body, request,
+    set_acl_body, set_data_body, version_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -290,7 +291,6 @@ fn assert_states_equal(description: &str, actual: &LoadedState, expected: &Loade
 fn write_varied_tree(server: &Server) -> [i64; 2] {
     let mut client = Client::open_session(server.address(), SESSION_TIMEOUTS_MS[0])
         .expect("complete the handshake");
-    let all = |fields: JuteWriter| fields.write_acl(OPEN_ACL);
 
     // Data: present, empty, null, binary, long, replaced, and set to null later.
     client.set_data("/", b"root data");
@@ -298,7 +298,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     client.create("/data/empty", b"", 0);
     client.call_expecting_success(
         op::CREATE,
-        &all(path_body("/data/null").write_buffer(None)).write_int(0),
+        &create_body_with_acl("/data/null", None, OPEN_ACL, 0),
     );
     client.create("/data/binary", &(0..=255).collect::<Vec<u8>>(), 0);
     client.create("/data/long", &[b'x'; 100_000], 0);
@@ -341,7 +341,7 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         client.create("/kinds/sequence-", b"s", flags);
     }
     client.create("/kinds/", b"number only", 2);
-    let container = |path: &str| all(path_body(path).write_buffer(Some(b"c"))).write_int(4);
+    let container = |path: &str| create_request_body(path, b"c", CONTAINER);
     client.call_expecting_success(op::CREATE_CONTAINER, &container("/kinds/container"));
     client.create("/kinds/container/child", b"", 0);
     client.call_expecting_success(op::CREATE_CONTAINER, &container("/kinds/container-empty"));
@@ -350,15 +350,12 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
         ("/kinds/ttl-max", 5, (1_i64 << 40) - 1),
         ("/kinds/ttl-sequence-", 6, 7_200_000),
     ] {
-        let fields = all(path_body(path).write_buffer(Some(b"t")))
-            .write_int(flags)
-            .write_long(ttl);
+        let fields = create_ttl_body(path, Some(b"t"), flags, ttl);
         client.call_expecting_success(op::CREATE_TTL, &fields);
     }
 
     // ACLs.
-    let auth = auth_body("digest", "alice:secret");
-    client.call_expecting_success(op::AUTH, &auth);
+    client.authenticate("alice:secret");
     client.create("/acl", b"", 0);
     let lists: &[(&str, &[AclEntry<'_>])] = &[
         ("/acl/auth", &[(31, "auth", "")]),
@@ -421,32 +418,21 @@ fn write_varied_tree(server: &Server) -> [i64; 2] {
     }
 
     // One multi succeeds, and one fails and changes nothing.
-    let part = |opcode: i32, fields: &JuteWriter| {
-        JuteWriter::new()
-            .write_multi_header(opcode)
-            .write_raw(&fields.0)
-    };
-    let end = JuteWriter::new().write_multi_end();
-    let good = part(op::CREATE, &create_request_body("/multi", b"m", 0))
-        .write_raw(&part(op::CREATE, &create_request_body("/multi/s-", b"", 2)).0)
-        .write_raw(&part(op::CREATE, &create_request_body("/multi/s-", b"", 2)).0)
-        .write_raw(&part(op::SET_DATA, &set_data_body("/multi", b"n", 0)).0)
-        .write_raw(&part(op::CHECK, &version_body("/multi", 1)).0)
-        .write_raw(
-            &part(
-                op::CREATE_TTL,
-                &all(path_body("/multi/ttl").write_buffer(None))
-                    .write_int(5)
-                    .write_long(99_000_000),
-            )
-            .0,
-        )
-        .write_raw(&part(op::CREATE_CONTAINER, &container("/multi/container")).0)
-        .write_raw(&end.0);
+    let ttl = create_ttl_body("/multi/ttl", None, PERSISTENT_WITH_TTL, 99_000_000);
+    let good = multi_body([
+        request::create_with_data("/multi", b"m", 0),
+        request::create("/multi/s-", SEQUENTIAL),
+        request::create("/multi/s-", SEQUENTIAL),
+        (op::SET_DATA, set_data_body("/multi", b"n", 0)),
+        request::check("/multi", 1),
+        (op::CREATE_TTL, ttl),
+        (op::CREATE_CONTAINER, container("/multi/container")),
+    ]);
     client.call_expecting_success(op::MULTI, &good);
-    let bad = part(op::CREATE, &create_request_body("/multi/never", b"", 0))
-        .write_raw(&part(op::DELETE, &version_body("/multi", 77)).0)
-        .write_raw(&end.0);
+    let bad = multi_body([
+        request::create("/multi/never", 0),
+        (op::DELETE, version_body("/multi", 77)),
+    ]);
     client.call_expecting_success(op::MULTI, &bad);
 
     // Two sessions stay open with their ephemerals, and one is closed, which deletes its ephemeral.

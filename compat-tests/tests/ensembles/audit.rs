@@ -12,8 +12,8 @@ use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
     AUTH_XID, CONTAINER, Client, EPHEMERAL, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, SEQUENTIAL,
-    SEQUENTIAL_WITH_TTL, auth_body, create_request_body, new_session_request, op, set_acl_body,
-    set_data_body, version_body,
+    SEQUENTIAL_WITH_TTL, auth_body, create_request_body, create_ttl_body, multi_body,
+    new_session_request, op, reconfig_body, request, set_acl_body, set_data_body, version_body,
 };
 
 /// The audit log configuration suggested in ZooKeeper's logback.xml.
@@ -187,39 +187,36 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     assert_ne!(client.call(op::DELETE, &delete("plain", 77)).error, 0);
 
     // Multis.
-    let part = |op, body: &JuteWriter| JuteWriter::new().write_multi_header(op).write_raw(&body.0);
-    let end = JuteWriter::new().write_multi_end();
-    let good = part(op::CREATE, &create_request_body(&path("multi"), b"", 0))
-        .write_raw(
-            &part(
-                op::CREATE2,
-                &create_request_body(&path("multi-numbered"), b"", SEQUENTIAL),
-            )
-            .0,
-        )
-        .write_raw(
-            &part(
-                op::CREATE_CONTAINER,
-                &create_request_body(&path("multi-box"), b"", CONTAINER),
-            )
-            .0,
-        )
-        .write_raw(
-            &part(
-                op::CREATE_TTL,
-                &create_request_body(&path("multi-brief"), b"", PERSISTENT_WITH_TTL)
-                    .write_long(3_600_000),
-            )
-            .0,
-        )
-        .write_raw(&part(op::SET_DATA, &set("multi", -1)).0)
-        .write_raw(&part(op::CHECK, &delete("multi", 1)).0)
-        .write_raw(&part(op::DELETE, &delete("multi", -1)).0);
-    client.call_expecting_success(op::MULTI, &good.write_raw(&end.0));
-    let bad = part(op::CREATE, &create_request_body(&path("never"), b"", 0))
-        .write_raw(&part(op::DELETE, &delete("none", -1)).0);
-    client.call(op::MULTI, &bad.write_raw(&end.0));
-    client.call(op::MULTI, &end);
+    let good = multi_body([
+        request::create(&path("multi"), 0),
+        (
+            op::CREATE2,
+            create_request_body(&path("multi-numbered"), b"", SEQUENTIAL),
+        ),
+        (
+            op::CREATE_CONTAINER,
+            create_request_body(&path("multi-box"), b"", CONTAINER),
+        ),
+        (
+            op::CREATE_TTL,
+            create_ttl_body(
+                &path("multi-brief"),
+                Some(b""),
+                PERSISTENT_WITH_TTL,
+                3_600_000,
+            ),
+        ),
+        (op::SET_DATA, set("multi", -1)),
+        (op::CHECK, delete("multi", 1)),
+        (op::DELETE, delete("multi", -1)),
+    ]);
+    client.call_expecting_success(op::MULTI, &good);
+    let bad = [
+        request::create(&path("never"), 0),
+        (op::DELETE, delete("none", -1)),
+    ];
+    client.call(op::MULTI, &multi_body(bad));
+    client.call(op::MULTI, &multi_body([]));
     client.call(op::MULTI, &JuteWriter::new().write_int(5));
 
     // Reads and other requests that change nothing.
@@ -232,13 +229,8 @@ fn run_audited_operations(ensemble: &Ensemble, sid: ServerId, base_path: &str) {
     authenticate(&mut client, "digest", "e\tv\nil:secret");
     client.create(&path("evils"), b"", 0);
 
-    let members = |joining: &str, leaving: &str| {
-        JuteWriter::new()
-            .write_string(joining)
-            .write_string(leaving)
-            .write_buffer(None)
-            .write_long(-1)
-    };
+    let members =
+        |joining: &str, leaving: &str| reconfig_body(Some(joining), Some(leaving), None, -1);
     let own = format!("server.{sid}={}", ensemble.server_line(sid));
     assert_ne!(client.call(op::RECONFIG, &members(&own, "")).error, 0);
     authenticate(&mut client, "digest", "super:test");

@@ -20,8 +20,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, EPHEMERAL, SEQUENTIAL, auth_body, op, path_body, set_acl_body, set_data_body,
-    version_body,
+    Client, EPHEMERAL, SEQUENTIAL, add_watch_body, op, path_body, read_body, set_acl_body,
+    set_data_body, version_body,
 };
 use rustix::process::Signal;
 
@@ -136,8 +136,7 @@ fn start(access: &str) -> Result<(tempfile::TempDir, Server, ReservedPort), Skip
 /// Connects a client authenticated as `user`, given as `name:password`.
 fn connect_as(server: &Server, user: &str) -> Client {
     let mut client = connect(server.address());
-    let credentials = auth_body("digest", user);
-    assert_eq!(client.call(op::AUTH, &credentials).error, 0);
+    client.authenticate(user);
     client
 }
 
@@ -202,11 +201,11 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
     }
 
     connect_as(&server, "<img src=x onerror=alert(3)>:secret").close();
-    let watch = |path| path_body(path);
-    owner.call_expecting_success(op::ADD_WATCH, &watch("/gzip").write_int(0));
-    owner.call_expecting_success(op::ADD_WATCH, &watch("/markup").write_int(1));
-    owner.call(op::EXISTS, &watch("/absent").write_bool(true));
-    let markup = watch("/<img src=x onerror=alert(4)>");
+
+    owner.call_expecting_success(op::ADD_WATCH, &add_watch_body("/gzip", 0));
+    owner.call_expecting_success(op::ADD_WATCH, &add_watch_body("/markup", 1));
+    owner.call(op::EXISTS, &read_body("/absent", true));
+    let markup = path_body("/<img src=x onerror=alert(4)>");
     owner.call(op::GET_DATA, &markup.write_bool(false));
 
     let pictures = std::env::var(SCREENSHOTS_VAR).ok();

@@ -16,8 +16,9 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, Connection, EPHEMERAL, EPHEMERAL_ON_LOCAL_SESSION, JuteWriter, NOT_READ_ONLY, OPEN_ACL,
-    ReceiveResult, WAIT_TIMEOUT, connect_request, create_request_body, new_session_request, op,
-    path_body, session_password, set_watches_request_body, version_body,
+    ReceiveResult, WAIT_TIMEOUT, connect_request, create_request_body, multi_body,
+    new_session_request, op, path_body, read_body, reconfig_body, request, session_password,
+    set_acl_body, set_data_body, set_watches_request_body,
 };
 
 const NOT_SERVING_RESPONSE: &str = "This ZooKeeper instance is not currently serving requests\n";
@@ -225,13 +226,10 @@ fn operation_counts(server: &Server) -> BTreeMap<String, u64> {
 
 /// Sends every client operation, including some that fail.
 fn send_each_operation(client: &mut Client) {
-    let path = |path: &str| path_body(path);
-    let at = |path: &str, version| version_body(path, version);
-    let part = |op| JuteWriter::new().write_multi_header(op);
-    let end = |parts: JuteWriter| parts.write_multi_end();
-    let check = |path: &str| end(part(op::CHECK).write_string(path).write_int(-1));
-    let data = |version| path("/a").write_buffer(Some(b"x")).write_int(version);
-    let acl = |of: &str| path(of).write_acl(OPEN_ACL).write_int(-1);
+    let at = |path: &str, mode| path_body(path).write_int(mode);
+    let check = |path: &str| multi_body([request::check(path, -1)]);
+    let data = |version| set_data_body("/a", b"x", version);
+    let acl = |path: &str| set_acl_body(path, OPEN_ACL, -1);
     let open = |path: &str| create_request_body(path, b"", 0);
     let requests = [
         (op::CREATE, open("/a"), 0),
@@ -243,34 +241,34 @@ fn send_each_operation(client: &mut Client) {
             create_request_body("/t", b"", 5).write_long(3_600_000),
             0,
         ),
-        (op::EXISTS, path("/no").write_bool(false), -101),
-        (op::GET_DATA, path("/no").write_bool(false), -101),
-        (op::GET_DATA, path("/a").write_bool(false), 0),
+        (op::EXISTS, read_body("/no", false), -101),
+        (op::GET_DATA, read_body("/no", false), -101),
+        (op::GET_DATA, read_body("/a", false), 0),
         (op::SET_DATA, data(-1), 0),
         (op::SET_DATA, data(77), -103),
-        (op::GET_ACL, path("/a"), 0),
+        (op::GET_ACL, path_body("/a"), 0),
         (op::SET_ACL, acl("/a"), 0),
         (op::SET_ACL, acl("/no"), -101),
-        (op::GET_CHILDREN, path("/").write_bool(false), 0),
-        (op::GET_CHILDREN2, path("/").write_bool(false), 0),
-        (op::SYNC, path("/"), 0),
+        (op::GET_CHILDREN, read_body("/", false), 0),
+        (op::GET_CHILDREN2, read_body("/", false), 0),
+        (op::SYNC, path_body("/"), 0),
         (op::PING, JuteWriter::new(), 0),
         (op::MULTI, check("/a"), 0),
         (op::MULTI, check("/no"), 0),
         (
             op::MULTI_READ,
-            end(part(op::GET_DATA).write_string("/a").write_bool(false)),
+            multi_body([request::read(op::GET_DATA, "/a", false)]),
             0,
         ),
         (op::ADD_WATCH, at("/a", 0), 0),
         (op::CHECK_WATCHES, at("/no", 1), -121),
         (op::REMOVE_WATCHES, at("/no", 1), -121),
-        (op::GET_EPHEMERALS, path("/"), 0),
-        (op::GET_ALL_CHILDREN_NUMBER, path("/"), 0),
+        (op::GET_EPHEMERALS, path_body("/"), 0),
+        (op::GET_ALL_CHILDREN_NUMBER, path_body("/"), 0),
         (op::WHO_AM_I, JuteWriter::new(), 0),
         (
             op::RECONFIG,
-            path("").write_string("").write_string("").write_long(-1),
+            reconfig_body(Some(""), Some(""), Some(""), -1),
             -123,
         ),
         (op::DELETE, at("/t", -1), 0),
@@ -606,8 +604,7 @@ fn server_255_joins_by_reconfiguration() -> Result<(), SkipReason> {
     ensemble.start(2)?;
     ensemble.wait_until_all_serving();
     ensemble.start_all()?;
-    let joining = JuteWriter::new().write_string(&format!("server.255={line}"));
-    let request = joining.write_buffer(None).write_buffer(None).write_long(-1);
+    let request = reconfig_body(Some(&format!("server.255={line}")), None, None, -1);
     Client::connect(ensemble.client_address(1)).call_expecting_success(op::RECONFIG, &request);
 
     for path in ["/as-follower", "/as-leader"] {

@@ -21,8 +21,9 @@ use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, add_watch_body, connect_from,
-    create_request_body, encode_request, new_session_request, op, read_body, set_data_body,
+    Client, Connection, JuteWriter, ReceiveResult, SEQUENTIAL, WAIT_TIMEOUT, add_watch_body,
+    connect_from, create_request_body, encode_request, multi_body, new_session_request, op,
+    read_body, request, set_data_body,
 };
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -781,7 +782,6 @@ fn random_bytes() -> Result<(), SkipReason> {
 fn requests_with_flipped_bits() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut random = seeded_rng();
-    let end = JuteWriter::new().write_multi_end();
     let good = [
         new_session_request(30_000),
         encode_request(1, op::CREATE, &create_request_body("/flipped", b"data", 0)),
@@ -790,10 +790,7 @@ fn requests_with_flipped_bits() -> Result<(), SkipReason> {
         encode_request(
             4,
             op::MULTI,
-            &JuteWriter::new()
-                .write_multi_header(op::CREATE)
-                .write_raw(&create_request_body("/flipped/m", b"", 2).0)
-                .write_raw(&end.0),
+            &multi_body([request::create("/flipped/m", SEQUENTIAL)]),
         ),
         encode_request(
             5,

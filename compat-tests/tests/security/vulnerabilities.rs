@@ -16,8 +16,8 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{
-    ALL_PERMISSIONS, AUTH_XID, AclEntry, Client, JuteReader, JuteWriter, NO_AUTH, OPEN_ACL,
-    READ_PERMISSION, RECURSIVE_WATCH, add_watch_body, auth_body, op, path_body, version_body,
+    ALL_PERMISSIONS, AclEntry, Client, JuteReader, JuteWriter, NO_AUTH, OPEN_ACL, READ_PERMISSION,
+    RECURSIVE_WATCH, add_watch_body, op, path_body, version_body,
 };
 use tempfile::TempDir;
 
@@ -63,8 +63,7 @@ fn start_with_admin_server(port: &ReservedPort) -> Result<(TempDir, Server), Ski
 
 fn connect_as_owner(server: &Server) -> Client {
     let mut client = Client::connect(server.address());
-    let packet = auth_body("digest", "owner:secret");
-    assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &packet).error, 0);
+    client.authenticate("owner:secret");
     client
 }
 

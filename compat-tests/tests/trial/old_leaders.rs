@@ -6,8 +6,8 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     BAD_ARGUMENTS, CONTAINER, Client, JuteReader, JuteWriter, MARSHALLING_ERROR,
-    PERSISTENT_WITH_TTL, RECONFIG_DISABLED, UNIMPLEMENTED, create_request_body, op, path_body,
-    read_body,
+    PERSISTENT_WITH_TTL, RECONFIG_DISABLED, UNIMPLEMENTED, create_request_body, multi_body, op,
+    path_body, read_body, reconfig_body,
 };
 
 use super::{run, temporary_dir};
@@ -15,14 +15,10 @@ use super::{run, temporary_dir};
 /// Returns the requests that 3.4 lacks, each with its error under that leader and under later ones.
 fn newer_requests() -> Vec<(i32, JuteWriter, [i32; 2])> {
     let create = |path, flags| create_request_body(path, b"", flags);
-    let multi = |opcode, body: JuteWriter| {
-        let header = JuteWriter::new().write_multi_header(opcode);
-        header.write_raw(&body.into_frame()[4..]).write_multi_end()
-    };
+    let multi = |opcode, body| multi_body([(opcode, body)]);
     let ttl = || create("/ttl", PERSISTENT_WITH_TTL).write_long(60_000);
     let read = read_body("/", false);
-    let reconfig = JuteWriter::new().write_buffer(None).write_string("1");
-    let reconfig = reconfig.write_buffer(None).write_long(-1);
+    let reconfig = reconfig_body(None, Some("1"), None, -1);
     vec![
         (op::CREATE2, create("/two", 0), [0, 0]),
         (op::CREATE2, create("/two", 0), [-110, -110]),

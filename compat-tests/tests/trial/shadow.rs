@@ -17,7 +17,9 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
-use compat_tests::wire::{Client, JuteWriter, SEQUENTIAL, op};
+use compat_tests::wire::{
+    Client, JuteWriter, OPEN_ACL, SEQUENTIAL, create_body_with_acl, multi_body, op, request,
+};
 use ox_launch::Process;
 use rustix::process::Signal;
 
@@ -350,15 +352,9 @@ pub(super) fn shadow_suspends_verification_after_a_known_digest_bug() -> Result<
     let shadow = Shadow::start(dir, "shadow", &config_path(&ensemble, 1));
     let mut client = Client::connect(ensemble.client_address(1));
     // Apache ZooKeeper mispredicts the digest if one multi changes the root and its children.
-    let header = |body: JuteWriter, op| body.write_int(op).write_bool(op == -1).write_int(-1);
-    let set = header(JuteWriter::new(), op::SET_DATA).write_string("/");
-    let create =
-        header(set.write_buffer(Some(b"root")).write_int(-1), op::CREATE).write_string("/a");
-    let create = create
-        .write_buffer(None)
-        .write_acl(&[(31, "world", "anyone")])
-        .write_int(0);
-    client.call_expecting_success(op::MULTI, &header(create, -1));
+    let create = (op::CREATE, create_body_with_acl("/a", None, OPEN_ACL, 0));
+    let multi = multi_body([request::set_data("/", b"root"), create]);
+    client.call_expecting_success(op::MULTI, &multi);
     shadow.wait_for_write(&mut client);
     let expected = [
         "digest verification suspended at zxid 0x100000002",

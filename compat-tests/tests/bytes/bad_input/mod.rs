@@ -13,7 +13,7 @@ mod requests;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT};
+use compat_tests::wire::{Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, multi_body};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -74,9 +74,5 @@ fn assert_session_closes_silently(description: &str, server: &Server, bytes: &[u
 
 /// Returns the body of a multi request that contains a single operation.
 fn build_single_op_multi_body(opcode: i32, body: &JuteWriter) -> JuteWriter {
-    let end = JuteWriter::new().write_multi_end();
-    JuteWriter::new()
-        .write_multi_header(opcode)
-        .write_raw(&body.0)
-        .write_raw(&end.0)
+    multi_body([(opcode, body.clone())])
 }

@@ -6,25 +6,27 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_8_0, V3_8
 use compat_tests::output::Capture as _;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, NO_WATCHER, op, path_body};
+use compat_tests::wire::{
+    Client, NO_WATCHER, add_watch_body, create_body_with_acl, op, path_body, read_body,
+};
 
 /// Returns observations, each with a phrase of the warning that announces a change in it.
 fn observe(server: &Server, has_persistent_watches: bool) -> [(&'static str, bool); 6] {
     let mut client = Client::connect(server.address());
-    let path = |path| path_body(path);
+
     for watched in ["/closed", "/open"] {
-        client.call(op::EXISTS, &path(watched).write_bool(true));
+        client.call(op::EXISTS, &read_body(watched, true));
     }
     let acl = [(31, "ip", "203.0.113.1")];
-    let closed = path("/closed").write_buffer(None).write_acl(&acl);
-    client.call_expecting_success(op::CREATE, &closed.write_int(0));
+    let closed = create_body_with_acl("/closed", None, &acl, 0);
+    client.call_expecting_success(op::CREATE, &closed);
     client.create("/open", b"", 0);
     let is_notified = client.receive_event().path == "/closed";
-    let exists = client.call(op::EXISTS, &path("/closed").write_bool(false));
-    let acl = client.call(op::GET_ACL, &path("/closed"));
+    let exists = client.call(op::EXISTS, &read_body("/closed", false));
+    let acl = client.call(op::GET_ACL, &path_body("/closed"));
     let removes_as_data_watch = has_persistent_watches && {
-        client.call_expecting_success(op::ADD_WATCH, &path("/open").write_int(0));
-        let removal = client.call(op::REMOVE_WATCHES, &path("/open").write_int(2));
+        client.call_expecting_success(op::ADD_WATCH, &add_watch_body("/open", 0));
+        let removal = client.call(op::REMOVE_WATCHES, &path_body("/open").write_int(2));
         removal.error != NO_WATCHER
     };
     let srvr = server.four_letter_word("srvr").expect("send srvr");

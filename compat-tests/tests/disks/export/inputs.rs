@@ -9,7 +9,7 @@ use compat_tests::programs::{expect_exit, expect_failure, expect_success_with_st
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{AUTH_XID, Client, JuteWriter, op};
+use compat_tests::wire::Client;
 
 use super::start;
 
@@ -85,8 +85,7 @@ fn whitespace_in_credentials_is_kept_and_named() -> Result<(), SkipReason> {
     let server = start(ServerKind::under_test(), home.path())?;
     for (path, credentials) in [("/plain", "ann:secret"), ("/padded", "ann:secret ")] {
         let mut client = Client::connect(server.address());
-        let auth = JuteWriter::new().write_int(0).write_string("digest");
-        client.call_with_xid(AUTH_XID, op::AUTH, &auth.write_string(credentials));
+        client.authenticate(credentials);
         client.create(path, b"", 0);
         client.set_acl(path, &[(31, "auth", "")]);
     }

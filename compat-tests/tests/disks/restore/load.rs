@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 
 use compat_tests::wire::{
-    AclEntry, Client, JuteWriter, OPEN_ACL, create_request_body, op, path_body, set_acl_body,
-    set_data_body, version_body,
+    AclEntry, CONTAINER, Client, JuteWriter, OPEN_ACL, PERSISTENT_WITH_TTL, create_body_with_acl,
+    create_request_body, create_ttl_body, multi_body, op, request, set_acl_body, set_data_body,
+    version_body,
 };
 
 /// The number of requests per session.
@@ -31,7 +32,6 @@ pub(crate) fn run(address: SocketAddr, transactions: usize) {
 fn send_workload_request(client: &mut Client, prefix: &str, step: usize) {
     let path = format!("{prefix}-{}", step / 10);
     let data = step.to_string().into_bytes();
-    let open = |fields: JuteWriter| fields.write_acl(OPEN_ACL);
     let (opcode, fields) = match step % 10 {
         0 => (op::CREATE, create_request_body(&path, &data, 0)),
         1 => (op::SET_DATA, set_data_body(&path, &data, -1)),
@@ -44,12 +44,17 @@ fn send_workload_request(client: &mut Client, prefix: &str, step: usize) {
             (op::SET_ACL, set_acl_body(&path, list, -1))
         }
         4 => {
-            let fields = open(path_body(&format!("{path}/c")).write_buffer(None));
-            (op::CREATE_CONTAINER, fields.write_int(4))
+            let fields = create_body_with_acl(&format!("{path}/c"), None, OPEN_ACL, CONTAINER);
+            (op::CREATE_CONTAINER, fields)
         }
         5 => {
-            let fields = open(path_body(&format!("{path}/t")).write_buffer(Some(b"")));
-            (op::CREATE_TTL, fields.write_int(5).write_long(90_000_000))
+            let fields = create_ttl_body(
+                &format!("{path}/t"),
+                Some(b""),
+                PERSISTENT_WITH_TTL,
+                90_000_000,
+            );
+            (op::CREATE_TTL, fields)
         }
         // The second multi fails, because the first has created the same znode.
         6 | 7 => (op::MULTI, mixed_multi_body(&path, &data)),
@@ -64,24 +69,12 @@ fn send_workload_request(client: &mut Client, prefix: &str, step: usize) {
 
 /// Returns a multi that creates two children of `path`, updates `path`, and deletes one child.
 fn mixed_multi_body(path: &str, data: &[u8]) -> JuteWriter {
-    let part = |opcode: i32, fields: JuteWriter| {
-        JuteWriter::new()
-            .write_multi_header(opcode)
-            .write_raw(&fields.0)
-    };
     let gone = format!("{path}/gone");
-    let parts = [
-        part(
-            op::CREATE,
-            create_request_body(&format!("{path}/m"), data, 0),
-        ),
-        part(op::CREATE, create_request_body(&gone, data, 0)),
-        part(op::SET_DATA, set_data_body(path, data, -1)),
-        part(op::CHECK, version_body(path, -1)),
-        part(op::DELETE, version_body(&gone, 0)),
-    ];
-    let all = parts
-        .iter()
-        .fold(JuteWriter::new(), |all, part| all.write_raw(&part.0));
-    all.write_raw(&JuteWriter::new().write_multi_end().0)
+    multi_body([
+        request::create_with_data(&format!("{path}/m"), data, 0),
+        request::create_with_data(&gone, data, 0),
+        request::set_data(path, data),
+        request::check(path, -1),
+        (op::DELETE, version_body(&gone, 0)),
+    ])
 }

@@ -28,9 +28,7 @@ use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::txnlog;
-use compat_tests::wire::{
-    Client, JuteWriter, SEQUENTIAL, connect_request, op, set_data_body, version_body,
-};
+use compat_tests::wire::{Client, SEQUENTIAL, connect_request, op, set_data_body, version_body};
 use rand::RngExt;
 
 use model::StateModel;
@@ -302,8 +300,7 @@ fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
     let setup = ServerSetup::new(ServerKind::under_test(), home.path());
     let server = setup.start()?;
     let mut client = Client::connect(server.address());
-    let auth = JuteWriter::new().write_int(0).write_string("digest");
-    client.call_expecting_success(op::AUTH, &auth.write_buffer(Some(b"ann:secret")));
+    client.authenticate("ann:secret");
     client.create("/q", b"", 0);
     client.set_acl("/q", &[(31, "auth", "")]);
     let delete = |client: &mut Client, paths: &[String]| {

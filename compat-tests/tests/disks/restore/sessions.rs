@@ -10,7 +10,7 @@ use compat_tests::programs::{
 };
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, OPEN_ACL, PERSISTENT_WITH_TTL, op, path_body};
+use compat_tests::wire::{Client, PERSISTENT_WITH_TTL, create_ttl_body, op};
 use compat_tests::{cache, jvm};
 
 /// No session times out during a test, on the server or in the client.
@@ -71,11 +71,8 @@ pub(super) fn running_clients_expire_after_restore() -> Result<(), SkipReason> {
     let (mut ensemble, mut client) = start_ensemble(ServerKind::under_test())?;
     client.create("/sessions", b"", 0);
     client.create("/locks", b"", 0);
-    let ttl = path_body("/ttl").write_buffer(None).write_acl(OPEN_ACL);
-    client.call_expecting_success(
-        op::CREATE_TTL,
-        &ttl.write_int(PERSISTENT_WITH_TTL).write_long(90_000_000),
-    );
+    let ttl = create_ttl_body("/ttl", None, PERSISTENT_WITH_TTL, 90_000_000);
+    client.call_expecting_success(op::CREATE_TTL, &ttl);
     let mut holders = commands.map(|mut command| ClientProgram::start(&mut command));
     for (id, (program, _)) in holders.iter_mut().enumerate() {
         program.send_line(&format!(

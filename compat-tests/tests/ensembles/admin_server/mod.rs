@@ -16,7 +16,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_acl_body};
+use compat_tests::wire::{Client, create_request_body, op, set_acl_body};
 use serde_json::Value;
 
 use compat_tests::http::{get, loopback_address, read, send, send_raw_request};
@@ -134,13 +134,7 @@ fn shedding_connections_requires_all_permissions() -> Result<(), SkipReason> {
     clients.clear();
 
     let mut owner = Client::connect(server.address());
-    let ann = JuteWriter::new().write_int(0).write_string("digest");
-    assert_eq!(
-        owner
-            .call(op::AUTH, &ann.write_buffer(Some(b"ann:secret")))
-            .error,
-        0
-    );
+    owner.authenticate("ann:secret");
     let acl = set_acl_body("/", &[(31, "auth", "")], -1);
     assert_eq!(owner.call(op::SET_ACL, &acl).error, 0);
     assert_eq!(post(ip, "{\"percentage\": 0}").status, 403);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use compat_tests::ensemble::ServerId;
-use compat_tests::wire::{EPHEMERAL, JuteWriter, create_request_body, op};
+use compat_tests::wire::{EPHEMERAL, JuteWriter, create_request_body, op, reconfig_body};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -133,8 +133,7 @@ impl Event {
             Self::LargeSession(count, end) => run_large_session(lab, leader, count, end)?,
             Self::Reconfig(change, fault) => {
                 let mut client = lab.connect(leader, 2000)?;
-                let body = JuteWriter::new().write_buffer(None).write_buffer(None);
-                let body = body.write_string(&change.list_members(lab)).write_long(-1);
+                let body = reconfig_body(None, None, Some(&change.list_members(lab)), -1);
                 let send = || {
                     client.send(op::RECONFIG, &body);
                 };

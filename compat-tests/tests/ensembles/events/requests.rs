@@ -8,7 +8,7 @@ use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, OPEN_ACL, create_request_body, op, read_body, set_acl_body,
+    Client, EPHEMERAL, OPEN_ACL, create_request_body, multi_body, op, read_body, set_acl_body,
     set_data_body,
 };
 use serde_json::{Value, json};
@@ -143,14 +143,11 @@ fn check_failed_multi(address: SocketAddr, config: &str) {
             500 => set_data_body(&long, b"", -1),
             _ => set_data_body("/a", b"", -1),
         };
-        let multi = JuteWriter::new()
-            .write_multi_header(op::SET_DATA)
-            .write_raw(&write.0)
-            .write_multi_header(op::SET_DATA)
-            .write_raw(&second.0)
-            .write_multi_header(op::SET_DATA)
-            .write_raw(&write.0);
-        client.send(op::MULTI, &multi.write_multi_end());
+        let bodies = [write.clone(), second, write.clone()];
+        client.send(
+            op::MULTI,
+            &multi_body(bodies.map(|body| (op::SET_DATA, body))),
+        );
         if number == 700 {
             client.send(op::GET_DATA, &read_body("/absent", false));
         }

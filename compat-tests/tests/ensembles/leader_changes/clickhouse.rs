@@ -8,7 +8,8 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
     BAD_VERSION, Client, EPHEMERAL, JuteReader, JuteWriter, NO_NODE, NODE_EXISTS, NOT_EMPTY, Reply,
-    UNIMPLEMENTED, create_request_body, op, path_body, read_body, version_body,
+    Request, UNIMPLEMENTED, create_request_body, multi_body, op, path_body, read_body,
+    version_body,
 };
 use compat_tests::{tree, txnlog};
 
@@ -21,8 +22,6 @@ const ENABLED: [(&str, &str); 1] = [("clickhouse.extensions", "true")];
 const ALL_FLAGS: [u8; 2] = [0xff, 0xf2];
 const FLAGS_WITHOUT_WRITES: [u8; 2] = [0xc5, 0xb2];
 
-type Operation = (i32, JuteWriter);
-
 /// Opens a session as ClickHouse does, and returns it with the feature flags.
 fn connect(cluster: &Cluster, sid: ServerId) -> (Session, Vec<u8>) {
     let mut session = Session::open(cluster, sid);
@@ -31,22 +30,22 @@ fn connect(cluster: &Cluster, sid: ServerId) -> (Session, Vec<u8>) {
     (session, flags.expect("the flags are not null").to_vec())
 }
 
-fn exchange(session: &mut Session, (opcode, body): &Operation) -> Reply {
+fn exchange(session: &mut Session, (opcode, body): &Request) -> Reply {
     session.send(*opcode, body);
     session.receive()
 }
 
-fn with_int(opcode: i32, path: &str, value: i32) -> Operation {
+fn with_int(opcode: i32, path: &str, value: i32) -> Request {
     (opcode, version_body(path, value))
 }
 
-fn create_if_absent(path: &str, flags: i32) -> Operation {
+fn create_if_absent(path: &str, flags: i32) -> Request {
     let body = create_request_body(path, path.as_bytes(), flags);
     (op::CREATE_IF_NOT_EXISTS, body)
 }
 
 /// Returns a stat check in which only the number of children is set.
-fn check_child_count(path: &str, count: i32) -> Operation {
+fn check_child_count(path: &str, count: i32) -> Request {
     let body = path_body(path).write_int(-1).write_raw(&[0xff; 56]);
     (op::CHECK_STAT, body.write_int(count).write_long(-1))
 }
@@ -55,14 +54,8 @@ fn part(out: JuteWriter, opcode: i32, error: i32) -> JuteWriter {
     out.write_int(opcode).write_bool(false).write_int(error)
 }
 
-fn terminate(out: JuteWriter) -> JuteWriter {
-    out.write_multi_end()
-}
-
-fn batch(opcode: i32, operations: &[Operation]) -> Operation {
-    let append = |out, (opcode, body): &Operation| part(out, *opcode, -1).write_raw(&body.0);
-    let body = operations.iter().fold(JuteWriter::new(), append);
-    (opcode, terminate(body))
+fn batch(opcode: i32, operations: &[Request]) -> Request {
+    (opcode, multi_body(operations.to_vec()))
 }
 
 pub(crate) fn clickhouse_operations_leave_a_directory_that_apache_opens() -> Result<(), SkipReason>
@@ -165,7 +158,10 @@ fn check_multi(session: &mut Session, root: &str) {
     let failed = exchange(session, &batch(op::MULTI, &operations));
     let errors = [0; 8].into_iter().chain([BAD_VERSION]);
     let expected = errors.fold(JuteWriter::new(), |out, it| part(out, -1, it).write_int(it));
-    assert_eq!((failed.error, failed.body), (0, terminate(expected).0));
+    assert_eq!(
+        (failed.error, failed.body),
+        (0, expected.write_multi_end().0)
+    );
 
     operations[8] = check_child_count(root, 2);
     let reply = exchange(session, &batch(op::MULTI, &operations));
@@ -176,7 +172,7 @@ fn check_multi(session: &mut Session, root: &str) {
             expected = expected.write_string(&JuteReader(&body.0).read_string());
         }
     }
-    assert_eq!((reply.error, reply.body), (0, terminate(expected).0));
+    assert_eq!((reply.error, reply.body), (0, expected.write_multi_end().0));
 }
 
 fn check_reads(session: &mut Session, root: &str) {
@@ -206,7 +202,7 @@ fn check_reads(session: &mut Session, root: &str) {
     expected = part(expected, op::LIST_RECURSIVE, 0).write_strings(&[&b]);
     expected = part(expected, op::EXISTS, NO_NODE);
     let reply = exchange(session, &batch(op::MULTI_READ, &reads));
-    assert_eq!((reply.error, reply.body), (0, terminate(expected).0));
+    assert_eq!((reply.error, reply.body), (0, expected.write_multi_end().0));
 
     let created = session.create(&format!("{e}2"), 0);
     let event = session.client.events.pop_front();
@@ -261,7 +257,7 @@ pub(crate) fn clickhouse_writes_complete_once_across_kill() -> Result<(), SkipRe
         op::REMOVE_RECURSIVE,
         0,
     );
-    assert_eq!(session.receive().body, terminate(expected).0);
+    assert_eq!(session.receive().body, expected.write_multi_end().0);
     for round in 0..15 {
         let mut expected = part(JuteWriter::new(), op::CHECK_NOT_EXISTS, 0);
         for path in [&format!("/counter/{round}"), "/counter"] {

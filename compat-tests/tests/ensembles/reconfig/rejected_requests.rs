@@ -5,7 +5,7 @@ use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::ports::MemberPorts;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
-use compat_tests::wire::{AUTH_XID, Client, JuteWriter, op, reconfig_body, set_acl_body};
+use compat_tests::wire::{Client, JuteWriter, op, reconfig_body, set_acl_body};
 
 use super::CONFIG_ZNODE_PATH;
 
@@ -198,19 +198,15 @@ fn collect_authorization_results(kind: ServerKind) -> Result<Vec<i32>, SkipReaso
         )
         .start()?;
     let address = ensemble.client_address(1);
-    let named = |name: &[u8]| {
+    let named = |name: &str| {
         let mut client = Client::connect(address);
-        let body = JuteWriter::new()
-            .write_int(0)
-            .write_string("digest")
-            .write_buffer(Some(name));
-        assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &body).error, 0);
+        client.authenticate(name);
         client
     };
     let nothing = reconfig_body(None, None, None, -1);
     let mut nobody = Client::connect(address);
-    let mut user = named(b"user:password");
-    let mut root = named(b"super:secret");
+    let mut user = named("user:password");
+    let mut root = named("super:secret");
     let read = JuteWriter::new()
         .write_string(CONFIG_ZNODE_PATH)
         .write_bool(false);

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use compat_tests::wire::{Client, JuteReader, Reply, Request, WAIT_TIMEOUT, op, request};
+use compat_tests::wire::{
+    Client, JuteReader, Reply, Request, WAIT_TIMEOUT, multi_body, op, request,
+};
 
 /// The encoded sizes of a stat, and of the header that ends a multiRead response.
 const STAT_BYTES: usize = 68;
@@ -82,6 +84,6 @@ pub(super) fn get_data(path: &str) -> Request {
 
 /// Returns a multiRead that gets the data of each path.
 pub(super) fn multi_read(paths: &[&str]) -> Request {
-    let (_, body) = request::multi(paths.iter().map(|path| get_data(path)));
-    (op::MULTI_READ, body)
+    let reads = paths.iter().map(|path| get_data(path));
+    (op::MULTI_READ, multi_body(reads))
 }

@@ -3,8 +3,8 @@
 use std::io;
 
 use compat_tests::wire::{
-    AclEntry, EPHEMERAL, JuteReader, PERSISTENT, Request, SEQUENTIAL, create_request_body, op,
-    path_body, request, set_acl_body, version_body,
+    AclEntry, EPHEMERAL, JuteReader, PERSISTENT, Request, SEQUENTIAL, create_body_with_acl,
+    create_request_body, op, path_body, request, set_acl_body,
 };
 
 use super::run::{READS_IN_FLIGHT, Run};
@@ -43,9 +43,11 @@ pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
         Vec::from_iter(users.map(|user| format!("{role}{:06}-{user:06}:hash", run.size)))
     });
     let create = |(path, user): (&String, &String)| {
-        let body = path_body(path).write_buffer(None);
         let acl = acl_with(std::slice::from_ref(user));
-        (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
+        (
+            op::CREATE,
+            create_body_with_acl(path, None, &acl, PERSISTENT),
+        )
     };
     let set_acl =
         |path: &str, users: &[String]| (op::SET_ACL, set_acl_body(path, &acl_with(users), -1));
@@ -123,7 +125,7 @@ pub(super) fn multis(run: &mut Run<'_>) -> io::Result<()> {
     let each = |request: fn(&str) -> Request| paths.iter().map(move |path| request(path));
     let creates = || each(|path| request::create(path, PERSISTENT));
     let updates = || each(|path| request::set_data(path, b"changed"));
-    let checks = each(|path| (op::CHECK, version_body(path, 1)));
+    let checks = each(|path| request::check(path, 1));
     let (_, reads) = request::multi(each(|path| request::read(op::GET_DATA, path, false)));
     let repeated = |request: Request| request::multi(vec![request; paths.len()]);
 

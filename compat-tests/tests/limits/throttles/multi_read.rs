@@ -3,14 +3,13 @@
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{BAD_ARGUMENTS, Client, JuteWriter, op};
+use compat_tests::wire::{BAD_ARGUMENTS, Client, multi_body, op, request};
 
 fn try_read(client: &mut Client, paths: &[&str]) -> i32 {
-    let body = paths.iter().fold(JuteWriter::new(), |body, path| {
-        let body = body.write_multi_header(op::GET_DATA);
-        body.write_string(path).write_bool(false)
-    });
-    client.call(op::MULTI_READ, &body.write_multi_end()).error
+    let read = |path: &&str| request::read(op::GET_DATA, path, false);
+    client
+        .call(op::MULTI_READ, &multi_body(paths.iter().map(read)))
+        .error
 }
 
 pub(crate) fn rejected_multi_read_is_logged_with_its_key() -> Result<(), SkipReason> {

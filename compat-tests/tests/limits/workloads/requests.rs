@@ -2,7 +2,7 @@
 
 use compat_tests::wire::{
     EPHEMERAL, PERSISTENT, RECURSIVE_WATCH, Request, add_watch_body, create_request_body, op,
-    path_body, request, version_body,
+    path_body, request,
 };
 
 use super::plan::{Group, Operation, Plan, Watch};
@@ -114,9 +114,7 @@ impl<'a> Requests<'a> {
             },
             Operation::Sync => (op::SYNC, path_body("/")),
             Operation::SetData => set_data(),
-            Operation::Multi => {
-                request::multi([(op::CHECK, version_body(&read_path, 0)), set_data()])
-            }
+            Operation::Multi => request::multi([request::check(&read_path, 0), set_data()]),
             Operation::Lock => {
                 self.holds_lock = !self.holds_lock;
                 let path = format!("{own_path}lock");

@@ -73,8 +73,7 @@ fn cve_2026_84439_audit_fields_cannot_be_forged() -> Result<(), SkipReason> {
             .with_config("auditLogFile", &file)
     })?;
     let mut client = Client::connect(server.address());
-    let login = auth_body("digest", "eve\tresult=failure:secret");
-    assert_eq!(client.call_with_xid(AUTH_XID, op::AUTH, &login).error, 0);
+    client.authenticate("eve\tresult=failure:secret");
     let id = "bob\toperation=delete\tznode=/forged:hash";
     client.set_acl("/", &[(ALL_PERMISSIONS, "digest", id)]);
     let line = wait_for("the audit event", || {

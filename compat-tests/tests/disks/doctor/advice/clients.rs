@@ -9,7 +9,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::wire::{
     Client, JuteWriter, RECURSIVE_WATCH, SEQUENTIAL, WAIT_TIMEOUT, add_watch_body, connect_request,
-    op,
+    multi_body, op, request,
 };
 
 use super::Scenario;
@@ -53,16 +53,8 @@ fn split_large_znode(incident: &mut Incident) -> Outcome {
 }
 
 fn split_large_multi(incident: &mut Incident) -> Outcome {
-    let multi = |paths: &[&str]| {
-        let header =
-            |body: JuteWriter, code| body.write_int(code).write_bool(code == -1).write_int(-1);
-        let creates = paths.iter().fold(JuteWriter::new(), |body, path| {
-            let body = header(body, op::CREATE).write_string(path);
-            let body = body.write_buffer(Some(&vec![b'x'; 600_000]));
-            body.write_acl(&[(31, "world", "anyone")]).write_int(0)
-        });
-        header(creates, -1)
-    };
+    let create = |path: &&str| request::create_with_data(path, &vec![b'x'; 600_000], 0);
+    let multi = |paths: &[&str]| multi_body(paths.iter().map(create));
     incident.start()?;
     let mut refused = incident.connect();
     refused.send(op::MULTI, &multi(&["/a", "/b"]));

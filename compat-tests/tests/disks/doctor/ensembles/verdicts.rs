@@ -8,7 +8,7 @@ use compat_tests::output::CommandOutput;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, JuteWriter, op};
+use compat_tests::wire::{Client, op, reconfig_body};
 
 use super::super::{run_doctor, run_oxkeeper};
 use super::ALLOWED_COMMANDS;
@@ -196,11 +196,7 @@ pub(super) fn removed_member() -> Result<(), SkipReason> {
         .with_config("skipACL", "yes");
     let ensemble = start(&plan)?;
     let removed = ensemble.learner_ids()[0];
-    let request = JuteWriter::new()
-        .write_buffer(None)
-        .write_string(&removed.to_string())
-        .write_buffer(None)
-        .write_long(-1);
+    let request = reconfig_body(None, Some(&removed.to_string()), None, -1);
     Client::connect(ensemble.client_address(ensemble.wait_for_leader()))
         .call_expecting_success(op::RECONFIG, &request);
     let [address, _] = address_and_config(&ensemble, removed);

@@ -15,7 +15,7 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, print_line};
 use compat_tests::txnlog;
 use compat_tests::wire::{
-    Client, JuteReader, JuteWriter, create_request_body, op, path_body, read_body, set_acl_body,
+    Client, JuteReader, create_body_with_acl, multi_body, op, read_body, request, set_acl_body,
     set_data_body, version_body,
 };
 use rand::rngs::StdRng;
@@ -241,18 +241,17 @@ impl Writer {
         let path = format!("{parent}/{}", self.names[self.random.random_range(0..3)]);
         let value = self.value();
         let permissions = self.permissions();
-        let body = path_body(&path).write_buffer(Some(&value));
-        let body = body.write_acl(&[(permissions, "world", "anyone")]);
+        let acl = [(permissions, "world", "anyone")];
+        let body = |flags| create_body_with_acl(&path, Some(&value), &acl, flags);
         match self.random.random_range(0..12) {
-            0 => self.client.call(op::CREATE, &body.write_int(1)),
-            1 => self.client.call(op::CREATE, &body.write_int(2)),
-            2 | 3 if !self.is_plain => self.client.call(op::CREATE_CONTAINER, &body.write_int(4)),
+            0 => self.client.call(op::CREATE, &body(1)),
+            1 => self.client.call(op::CREATE, &body(2)),
+            2 | 3 if !self.is_plain => self.client.call(op::CREATE_CONTAINER, &body(4)),
             4 if !self.is_plain => {
                 let ttl = [30, 600_000][self.random.random_range(0..2)];
-                self.client
-                    .call(op::CREATE_TTL, &body.write_int(5).write_long(ttl))
+                self.client.call(op::CREATE_TTL, &body(5).write_long(ttl))
             }
-            _ => self.client.call(op::CREATE, &body.write_int(0)),
+            _ => self.client.call(op::CREATE, &body(0)),
         };
     }
 
@@ -263,14 +262,13 @@ impl Writer {
 
     fn set_many_times(&mut self, path: &str) {
         for _ in 0..2 {
-            let mut multi = JuteWriter::new();
+            let mut writes = Vec::new();
             for _ in 0..(900_000 / (path.len() + 50)).min(70) {
                 self.values += 1;
                 let value = format!("{:x}-{}", self.client.session, self.values);
-                let set = set_data_body(path, value.as_bytes(), -1);
-                multi = multi.write_multi_header(op::SET_DATA).write_raw(&set.0);
+                writes.push(request::set_data(path, value.as_bytes()));
             }
-            self.client.call(op::MULTI, &multi.write_multi_end());
+            self.client.call(op::MULTI, &multi_body(writes));
         }
     }
 
@@ -300,11 +298,9 @@ impl Writer {
             12 => self.set_many_times(&path),
             _ => {
                 // Replaces a znode within one transaction.
-                let create = create_request_body(&path, &self.value(), 0);
-                let multi = JuteWriter::new().write_multi_header(op::DELETE);
-                let multi = multi.write_string(&path).write_int(-1);
-                let multi = multi.write_multi_header(op::CREATE).write_raw(&create.0);
-                self.client.call(op::MULTI, &multi.write_multi_end());
+                let create = request::create_with_data(&path, &self.value(), 0);
+                self.client
+                    .call(op::MULTI, &multi_body([request::delete(&path), create]));
             }
         }
     }

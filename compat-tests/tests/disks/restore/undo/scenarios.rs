@@ -4,7 +4,7 @@ use compat_tests::programs::expect_exit;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, path_body, set_data_body,
+    Client, EPHEMERAL, SEQUENTIAL, create_request_body, multi_body, op, request,
 };
 use tempfile::TempDir;
 
@@ -214,10 +214,7 @@ pub(in crate::disks::restore) fn versions_beyond_a_limit_are_named() -> Result<(
     }
     for (path, batches, count) in [("/app/large", 1, 2500), (&long, 3, 100)] {
         for _ in 0..batches {
-            let set = set_data_body(path, b"last", -1);
-            let add =
-                |multi: JuteWriter, _| multi.write_multi_header(op::SET_DATA).write_raw(&set.0);
-            let multi = (0..count).fold(JuteWriter::new(), add).write_multi_end();
+            let multi = multi_body(vec![request::set_data(path, b"last"); count]);
             app.call_expecting_success(op::MULTI, &multi);
         }
     }
@@ -240,11 +237,12 @@ pub(in crate::disks::restore) fn undo_refuses_bad_ranges_and_missing_permissions
 -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app] = site.connect();
-    let auth = JuteWriter::new().write_int(0).write_string("digest");
-    app.call_expecting_success(op::AUTH, &auth.write_buffer(Some(b"ann:secret")));
-    let secret = path_body("/secret").write_buffer(Some(b"old"));
-    let secret = secret.write_acl(&[(31, "auth", ""), (1, "world", "anyone")]);
-    app.call_expecting_success(op::CREATE, &secret.write_int(0));
+    app.authenticate("ann:secret");
+    app.create_with_acl(
+        "/secret",
+        b"old",
+        &[(31, "auth", ""), (1, "world", "anyone")],
+    );
     let open = create_request_body("/open", b"old", 0);
     app.call_expecting_success(op::CREATE, &open);
     let first = set(&mut app, "/secret", "new");

@@ -8,8 +8,7 @@ use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{Server, ServerSetup};
 use compat_tests::txnlog;
 use compat_tests::wire::{
-    Client, EPHEMERAL, JuteWriter, SEQUENTIAL, create_request_body, op, set_acl_body,
-    set_data_body, version_body,
+    Client, EPHEMERAL, SEQUENTIAL, create_request_body, multi_body, op, request, set_acl_body,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -104,17 +103,14 @@ pub(super) fn undo_deletion(
             let Some((data, stat)) = other.client.get(&path) else {
                 continue;
             };
-            let delete = version_body(&path, -1);
-            let mut multi = JuteWriter::new().write_multi_header(op::DELETE);
-            multi = multi.write_raw(&delete.0);
+            let mut operations = vec![request::delete(&path)];
             let is_persistent = stat.ephemeral_owner == 0;
             let is_marked =
                 is_persistent && !has_tombstone && path != root && random.random_ratio(1, 15);
             if is_marked {
-                let create = create_request_body(&tombstone, b"", 0);
-                multi = multi.write_multi_header(op::CREATE).write_raw(&create.0);
+                operations.push(request::create(&tombstone, 0));
             }
-            deleter.client.call(op::MULTI, &multi.write_multi_end());
+            deleter.client.call(op::MULTI, &multi_body(operations));
             if other.client.get(&path).is_some() {
                 *totals.entry("retried deletions").or_default() += 1;
                 break;
@@ -239,15 +235,11 @@ pub(super) fn undo_overwrites(
         }
     }
     // An undo of this transaction would delete the child.
-    let set = set_data_body(&root, b"with a child", -1);
-    let create = create_request_body(&format!("{root}/child"), b"", 0);
-    let multi = JuteWriter::new()
-        .write_multi_header(op::SET_DATA)
-        .write_raw(&set.0);
-    let multi = multi.write_multi_header(op::CREATE).write_raw(&create.0);
-    writers[3]
-        .client
-        .call_expecting_success(op::MULTI, &multi.write_multi_end());
+    let multi = multi_body([
+        request::set_data(&root, b"with a child"),
+        request::create(&format!("{root}/child"), 0),
+    ]);
+    writers[3].client.call_expecting_success(op::MULTI, &multi);
     txnlog::wait_until_logged(&dir, owner.sync());
 
     // These files are what a purge leaves.
