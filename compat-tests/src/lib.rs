@@ -21,6 +21,7 @@ pub mod http;
 pub mod jvm;
 pub mod kerberos;
 mod keytool;
+pub mod lab;
 pub mod load;
 pub mod mntr;
 pub mod output;

@@ -8,7 +8,7 @@ use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::lab::{LONG_SESSION_MS, Lab, RESPONSE_TIMEOUT};
+use super::cluster::{AgedCluster, LONG_SESSION_MS, RESPONSE_TIMEOUT};
 
 /// The number of writes in flight when a fault occurs.
 const BURST_WRITES: usize = 200;
@@ -114,30 +114,30 @@ impl Event {
     }
 
     /// Returns early if a server does not cooperate, because that is a history too.
-    pub(super) fn apply(self, lab: &mut Lab) -> Option<()> {
-        let leader = lab.ensemble.find_leader()?;
+    pub(super) fn apply(self, cluster: &mut AgedCluster) -> Option<()> {
+        let leader = cluster.ensemble.find_leader()?;
         match self {
             Self::Writes(fault, later) => {
-                let client = lab.connect(leader, 2000)?;
-                let mut before = lab.send(client, BURST_WRITES);
-                lab.receive(&mut before, BURST_WRITES / 4, RESPONSE_TIMEOUT);
-                let others = fault.inject_around(lab, leader, || {
+                let client = cluster.connect(leader, 2000)?;
+                let mut before = cluster.send(client, BURST_WRITES);
+                cluster.receive(&mut before, BURST_WRITES / 4, RESPONSE_TIMEOUT);
+                let others = fault.inject_around(cluster, leader, || {
                     before
                         .client
                         .send(op::CREATE, &create_request_body("/late", b"", EPHEMERAL));
                 });
-                lab.receive(&mut before, BURST_WRITES, SILENCE);
-                let serving = lab.wait_until_serving(&others, FAILOVER_TIMEOUT);
-                lab.write(*serving.first()?, later);
+                cluster.receive(&mut before, BURST_WRITES, SILENCE);
+                let serving = cluster.wait_until_serving(&others, FAILOVER_TIMEOUT);
+                cluster.write(*serving.first()?, later);
             }
-            Self::LargeSession(count, end) => run_large_session(lab, leader, count, end)?,
+            Self::LargeSession(count, end) => run_large_session(cluster, leader, count, end)?,
             Self::Reconfig(change, fault) => {
-                let mut client = lab.connect(leader, 2000)?;
-                let body = reconfig_body(None, None, Some(&change.list_members(lab)), -1);
+                let mut client = cluster.connect(leader, 2000)?;
+                let body = reconfig_body(None, None, Some(&change.list_members(cluster)), -1);
                 let send = || {
                     client.send(op::RECONFIG, &body);
                 };
-                let limit = interrupt(lab, leader, fault, send);
+                let limit = interrupt(cluster, leader, fault, send);
                 let _ = client.receive_reply_with_timeout(limit);
             }
         }
@@ -145,15 +145,20 @@ impl Event {
     }
 }
 
-fn run_large_session(lab: &mut Lab, leader: ServerId, count: usize, end: SessionEnd) -> Option<()> {
+fn run_large_session(
+    cluster: &mut AgedCluster,
+    leader: ServerId,
+    count: usize,
+    end: SessionEnd,
+) -> Option<()> {
     let timeout_ms = match end {
         SessionEnd::Expires => 1000,
         _ => LONG_SESSION_MS,
     };
-    let mut client = lab.connect(leader, timeout_ms)?;
+    let mut client = cluster.connect(leader, timeout_ms)?;
     let padding = "x".repeat(EPHEMERAL_NAME_BYTES);
     let paths: Vec<_> = (0..count)
-        .map(|_| lab.new_path("/sessions") + &padding)
+        .map(|_| cluster.new_path("/sessions") + &padding)
         .collect();
     for batch in paths.chunks(50) {
         for path in batch {
@@ -165,14 +170,14 @@ fn run_large_session(lab: &mut Lab, leader: ServerId, count: usize, end: Session
         }
     }
     match end {
-        SessionEnd::StaysOpen => lab.acknowledged.extend(paths),
+        SessionEnd::StaysOpen => cluster.acknowledged.extend(paths),
         // It expires during whatever comes next.
         SessionEnd::Expires => {}
         SessionEnd::Closes(fault) => {
             let close = || {
                 client.send(op::CLOSE_SESSION, &JuteWriter::new());
             };
-            let limit = interrupt(lab, leader, fault, close);
+            let limit = interrupt(cluster, leader, fault, close);
             let _ = client.receive_reply_with_timeout(limit);
         }
     }
@@ -181,7 +186,7 @@ fn run_large_session(lab: &mut Lab, leader: ServerId, count: usize, end: Session
 
 /// Sends a request, perhaps with a fault. Returns how long to wait for the response.
 fn interrupt(
-    lab: &mut Lab,
+    cluster: &mut AgedCluster,
     leader: ServerId,
     fault: Option<Fault>,
     send: impl FnOnce(),
@@ -190,33 +195,38 @@ fn interrupt(
         send();
         return RESPONSE_TIMEOUT;
     };
-    fault.inject_around(lab, leader, send);
+    fault.inject_around(cluster, leader, send);
     SILENCE
 }
 
 impl Fault {
     /// Cuts the network before `send`, or kills a member after it. Returns the unaffected members.
-    fn inject_around(self, lab: &mut Lab, leader: ServerId, send: impl FnOnce()) -> Vec<ServerId> {
+    fn inject_around(
+        self,
+        cluster: &mut AgedCluster,
+        leader: ServerId,
+        send: impl FnOnce(),
+    ) -> Vec<ServerId> {
         let victim = match self {
             Self::KillLeader | Self::IsolateLeader | Self::DropAcks => leader,
             Self::KillFollower | Self::IsolateFollower => leader % 3 + 1,
         };
-        let mut others = lab.ensemble.server_ids();
+        let mut others = cluster.ensemble.server_ids();
         others.retain(|&sid| sid != victim);
         let inbound = others.iter().map(|&sid| (sid, victim));
         match self {
             Self::KillLeader | Self::KillFollower => {
                 send();
                 // The round trip gives the leader time to propose the request.
-                lab.ensemble.query_role(leader);
-                lab.kill(victim);
+                cluster.ensemble.query_role(leader);
+                cluster.kill(victim);
             }
             Self::IsolateLeader | Self::IsolateFollower => {
-                lab.cut(inbound.flat_map(|(from, to)| [(from, to), (to, from)]));
+                cluster.cut(inbound.flat_map(|(from, to)| [(from, to), (to, from)]));
                 send();
             }
             Self::DropAcks => {
-                lab.cut(inbound);
+                cluster.cut(inbound);
                 send();
             }
         }
@@ -225,9 +235,9 @@ impl Fault {
 }
 
 impl Change {
-    fn list_members(self, lab: &Lab) -> String {
-        let lines = lab.ensemble.server_ids().into_iter().filter_map(|sid| {
-            let line = format!("server.{sid}={}", lab.ensemble.server_line(sid));
+    fn list_members(self, cluster: &AgedCluster) -> String {
+        let lines = cluster.ensemble.server_ids().into_iter().filter_map(|sid| {
+            let line = format!("server.{sid}={}", cluster.ensemble.server_line(sid));
             let moved = line.replace(":2888:3888", ":2889:3889");
             match self {
                 Self::Remove(removed) if removed == sid => None,

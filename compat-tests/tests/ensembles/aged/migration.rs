@@ -13,7 +13,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::txnlog::files_by_zxid;
 
-use super::lab::{Lab, PARENTS};
+use super::cluster::{AgedCluster, PARENTS};
 
 /// A member's role can outlive its leader, so the first write after an election may fail.
 const MAX_ROUNDS: usize = 3;
@@ -26,53 +26,53 @@ struct Shortfall {
     missing_znodes: usize,
 }
 
-pub(super) fn replace_all_at_once(lab: &mut Lab) -> Result<(), SkipReason> {
-    for sid in lab.ensemble.server_ids() {
-        lab.kill(sid);
+pub(super) fn replace_all_at_once(cluster: &mut AgedCluster) -> Result<(), SkipReason> {
+    for sid in cluster.ensemble.server_ids() {
+        cluster.kill(sid);
     }
-    lab.cut(std::iter::empty());
-    let members = lab.configured_members();
-    replace(lab, &members)?;
-    assert_no_file_is_lost(lab);
+    cluster.cut(std::iter::empty());
+    let members = cluster.configured_members();
+    replace(cluster, &members)?;
+    assert_no_file_is_lost(cluster);
     Ok(())
 }
 
 /// Replaces the leader last, as the migration page says.
-pub(super) fn replace_one_by_one(lab: &mut Lab) -> Result<(), SkipReason> {
-    let mut left = lab.configured_members();
+pub(super) fn replace_one_by_one(cluster: &mut AgedCluster) -> Result<(), SkipReason> {
+    let mut left = cluster.configured_members();
     while !left.is_empty() {
-        let leader = lab.ensemble.find_leader();
+        let leader = cluster.ensemble.find_leader();
         let sid = left.remove(left.iter().position(|&it| Some(it) != leader).unwrap_or(0));
-        lab.ensemble.stop(sid);
-        if lab.configured_members().contains(&sid) && !replace(lab, &[sid])? {
+        cluster.ensemble.stop(sid);
+        if cluster.configured_members().contains(&sid) && !replace(cluster, &[sid])? {
             break;
         }
     }
-    assert_no_file_is_lost(lab);
+    assert_no_file_is_lost(cluster);
     Ok(())
 }
 
 /// Starts stopped members as Oxkeeper, and fails if Apache does better. Returns whether the result is
 /// perfect.
-fn replace(lab: &mut Lab, members: &[ServerId]) -> Result<bool, SkipReason> {
+fn replace(cluster: &mut AgedCluster, members: &[ServerId]) -> Result<bool, SkipReason> {
     for &sid in members {
-        copy_dir(lab.ensemble.home_dir(sid), &saved_home(lab, sid));
+        copy_dir(cluster.ensemble.home_dir(sid), &saved_home(cluster, sid));
     }
-    let acknowledged = lab.acknowledged.clone();
-    let ours = start_and_observe(lab, members, ServerKind::Oxkeeper)?;
+    let acknowledged = cluster.acknowledged.clone();
+    let ours = start_and_observe(cluster, members, ServerKind::Oxkeeper)?;
     if ours == Shortfall::default() {
         return Ok(true);
     }
-    assert_no_file_is_lost(lab);
+    assert_no_file_is_lost(cluster);
     for &sid in members {
-        lab.kill(sid);
-        let home = lab.ensemble.home_dir(sid);
+        cluster.kill(sid);
+        let home = cluster.ensemble.home_dir(sid);
         ox_launch::print_log_tail(&home.join("server.log"));
         fs::remove_dir_all(home).expect("delete the directory");
-        copy_dir(&saved_home(lab, sid), home);
+        copy_dir(&saved_home(cluster, sid), home);
     }
-    lab.acknowledged = acknowledged;
-    let theirs = start_and_observe(lab, members, ServerKind::Apache(lab.version))?;
+    cluster.acknowledged = acknowledged;
+    let theirs = start_and_observe(cluster, members, ServerKind::Apache(cluster.version))?;
     let summary = format!("Oxkeeper: {ours:?}; Apache: {theirs:?}");
     // A member that is down lacks every znode.
     let has_lost_more = ours.missing_znodes > theirs.missing_znodes
@@ -86,27 +86,28 @@ fn replace(lab: &mut Lab, members: &[ServerId]) -> Result<bool, SkipReason> {
 }
 
 fn start_and_observe(
-    lab: &mut Lab,
+    cluster: &mut AgedCluster,
     members: &[ServerId],
     kind: ServerKind,
 ) -> Result<Shortfall, SkipReason> {
     for &sid in members {
-        lab.ensemble.start_as(sid, kind)?;
+        cluster.ensemble.start_as(sid, kind)?;
     }
-    let everyone = lab.ensemble.active_members();
+    let everyone = cluster.ensemble.active_members();
     let mut shortfall = Shortfall {
-        down: lab.configured_members().into_iter().collect(),
+        down: cluster.configured_members().into_iter().collect(),
         missing_znodes: 0,
     };
     for _ in 0..MAX_ROUNDS {
-        let serving = lab.wait_until_serving(&everyone, ENSEMBLE_TIMEOUT);
+        let serving = cluster.wait_until_serving(&everyone, ENSEMBLE_TIMEOUT);
         for &sid in &serving {
-            if !shortfall.down.contains(&sid) || !lab.write(sid, 4) {
+            if !shortfall.down.contains(&sid) || !cluster.write(sid, 4) {
                 continue;
             }
             shortfall.down.remove(&sid);
             if members.contains(&sid) {
-                shortfall.missing_znodes = shortfall.missing_znodes.max(count_missing(lab, sid));
+                shortfall.missing_znodes =
+                    shortfall.missing_znodes.max(count_missing(cluster, sid));
             }
         }
         if !serving.iter().any(|sid| shortfall.down.contains(sid)) {
@@ -116,9 +117,9 @@ fn start_and_observe(
     Ok(shortfall)
 }
 
-fn count_missing(lab: &Lab, sid: ServerId) -> usize {
-    let mut client = lab.connect(sid, 30_000).expect("a session");
-    let mut missing = lab.acknowledged.clone();
+fn count_missing(cluster: &AgedCluster, sid: ServerId) -> usize {
+    let mut client = cluster.connect(sid, 30_000).expect("a session");
+    let mut missing = cluster.acknowledged.clone();
     for parent in PARENTS {
         for name in client.get_children(parent) {
             missing.remove(&format!("{parent}/{name}"));
@@ -129,11 +130,11 @@ fn count_missing(lab: &Lab, sid: ServerId) -> usize {
 }
 
 /// Asserts that each snapshot and each log with a record is still in place, or in quarantine.
-fn assert_no_file_is_lost(lab: &Lab) {
-    for sid in lab.ensemble.server_ids() {
+fn assert_no_file_is_lost(cluster: &AgedCluster) {
+    for sid in cluster.ensemble.server_ids() {
         let (saved, data) = (
-            saved_home(lab, sid).join("data/version-2"),
-            lab.ensemble.data_dir(sid),
+            saved_home(cluster, sid).join("data/version-2"),
+            cluster.ensemble.data_dir(sid),
         );
         if !saved.exists() {
             continue;
@@ -165,8 +166,8 @@ fn is_empty(file: &Path) -> bool {
     bytes.iter().skip(HEADER_BYTES).all(|&byte| byte == 0)
 }
 
-fn saved_home(lab: &Lab, sid: ServerId) -> PathBuf {
-    lab.ensemble.home_dir(sid).with_extension("saved")
+fn saved_home(cluster: &AgedCluster, sid: ServerId) -> PathBuf {
+    cluster.ensemble.home_dir(sid).with_extension("saved")
 }
 
 fn copy_dir(from: &Path, to: &Path) {

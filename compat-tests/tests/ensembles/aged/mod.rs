@@ -4,8 +4,8 @@
 //! A seed selects the release, the events and the kind of migration, but not their timing. It fails if
 //! Oxkeeper deletes a file, or serves worse than Apache does on a copy of the same data.
 
+mod cluster;
 mod events;
-mod lab;
 mod migration;
 
 use compat_tests::apache::ApacheVersion;
@@ -14,8 +14,8 @@ use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng};
 
+use cluster::AgedCluster;
 use events::Event;
-use lab::Lab;
 
 /// The newest release of each supported line, ordered so that the first seeds differ most.
 const VERSIONS: [ApacheVersion; 7] = [
@@ -49,21 +49,21 @@ fn run(seed: usize) -> Result<(), SkipReason> {
     print_line(format!(
         "   seed {seed}: {version}, rolling: {is_rolling}, snapCount={snap_count}: {events:?}"
     ));
-    let mut lab = Lab::start(version, snap_count, has_reconfig)?;
+    let mut cluster = AgedCluster::start(version, snap_count, has_reconfig)?;
     for event in events {
-        if lab.heal()? && event.apply(&mut lab).is_none() {
+        if cluster.heal()? && event.apply(&mut cluster).is_none() {
             print_line(format!("   seed {seed}: {event:?} ended early"));
         }
     }
     print_line(format!(
         "   seed {seed}: {} acknowledged znodes, {} pending reconfigurations",
-        lab.acknowledged.len(),
-        lab.count_pending_configs()
+        cluster.acknowledged.len(),
+        cluster.count_pending_configs()
     ));
     // A full stop catches the ensemble in the middle of the last event.
-    if is_rolling && lab.heal()? {
-        migration::replace_one_by_one(&mut lab)
+    if is_rolling && cluster.heal()? {
+        migration::replace_one_by_one(&mut cluster)
     } else {
-        migration::replace_all_at_once(&mut lab)
+        migration::replace_all_at_once(&mut cluster)
     }
 }

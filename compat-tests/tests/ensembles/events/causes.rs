@@ -18,12 +18,12 @@ use compat_tests::wire::{op, set_data_body};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::lab::{CLIENT_HOST, HOSTS_PER_LAB, Holder, Lab};
+use super::round::{CLIENT_HOST, HOSTS_PER_ROUND, Holder, Round};
 
 /// What was staged, and whether only the true cause was named.
 type Verdict = (String, bool);
 type Outcome = Result<Vec<Verdict>, SkipReason>;
-type Scenario = fn(&mut Lab) -> Outcome;
+type Scenario = fn(&mut Round) -> Outcome;
 
 pub(super) fn tests() -> Vec<TestCase> {
     let scenarios: [(&str, Scenario); 7] = [
@@ -45,12 +45,12 @@ pub(super) fn tests() -> Vec<TestCase> {
 fn run_rounds(scenario: Scenario) -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_EVENT_ROUNDS", 1);
     let network =
-        VirtualNetwork::create(u8::try_from(rounds * HOSTS_PER_LAB).expect("at most 60 rounds"))?;
+        VirtualNetwork::create(u8::try_from(rounds * HOSTS_PER_ROUND).expect("at most 60 rounds"))?;
     let hosts = network.host_namespaces();
     let outcomes: Vec<Outcome> = thread::scope(|scope| {
-        let labs = hosts.chunks(HOSTS_PER_LAB);
+        let labs = hosts.chunks(HOSTS_PER_ROUND);
         let threads: Vec<_> = labs
-            .map(|hosts| scope.spawn(move || scenario(&mut Lab::start(hosts)?)))
+            .map(|hosts| scope.spawn(move || scenario(&mut Round::start(hosts)?)))
             .collect();
         threads
             .into_iter()
@@ -115,12 +115,12 @@ fn judge(subject: &str, named: &Value, truth: &str, timeline: &Value) -> Verdict
     (format!("{subject}, {truth}"), is_exact)
 }
 
-fn judge_sessions(lab: &Lab, holders: &[Holder], kinds: &[&str], truth: &str) -> Vec<Verdict> {
+fn judge_sessions(round: &Round, holders: &[Holder], kinds: &[&str], truth: &str) -> Vec<Verdict> {
     let verdicts = holders.iter().map(|holder| {
         if kinds.contains(&"session-expired") {
-            lab.wait_for_log(&format!("Expiring session {}", holder.session));
+            round.wait_for_log(&format!("Expiring session {}", holder.session));
         }
-        let timeline = lab.wait_for_events(holder, kinds);
+        let timeline = round.wait_for_events(holder, kinds);
         judge(
             holder.library,
             &column(&timeline["diagnosis"]["causes"], "cause"),
@@ -131,30 +131,31 @@ fn judge_sessions(lab: &Lab, holders: &[Holder], kinds: &[&str], truth: &str) ->
     verdicts.collect()
 }
 
-fn judge_election(lab: &Lab, truth: &str) -> Verdict {
+fn judge_election(round: &Round, truth: &str) -> Verdict {
     wait_for("the election", || {
-        let timeline = lab.ask("events", &[]);
+        let timeline = round.ask("events", &[]);
         let mut elections = timeline["elections"].as_array()?.iter();
-        let election = elections.rfind(|election| election["previous_leader"] == lab.leader)?;
+        let election = elections.rfind(|election| election["previous_leader"] == round.leader)?;
         Some(judge("election", &election["causes"], truth, &timeline))
     })
 }
 
-fn judge_election_after_rejoining(lab: &mut Lab, truth: &str) -> Verdict {
-    lab.ensemble
-        .wait_for_log(lab.leader, "serving clients in follower mode");
-    lab.ensemble.wait_until_all_serving();
+fn judge_election_after_rejoining(round: &mut Round, truth: &str) -> Verdict {
+    round
+        .ensemble
+        .wait_for_log(round.leader, "serving clients in follower mode");
+    round.ensemble.wait_until_all_serving();
     wait_for("all records", || {
-        (lab.ask("events", &[])["missing"] == json!([])).then_some(())
+        (round.ask("events", &[])["missing"] == json!([])).then_some(())
     });
-    judge_election(lab, truth)
+    judge_election(round, truth)
 }
 
-fn client_faults(lab: &mut Lab) -> Outcome {
-    let servers = lab.ensemble.connect_string();
-    let start = |host| lab.start_holders(host, &servers);
+fn client_faults(round: &mut Round) -> Outcome {
+    let servers = round.ensemble.connect_string();
+    let start = |host| round.start_holders(host, &servers);
     let (cut_off, paused, crashed) = (start(CLIENT_HOST)?, start(1)?, start(1)?);
-    lab.isolate(CLIENT_HOST);
+    round.isolate(CLIENT_HOST);
     paused
         .iter()
         .for_each(|holder| holder.send_signal(Signal::STOP));
@@ -167,47 +168,54 @@ fn client_faults(lab: &mut Lab) -> Outcome {
         .for_each(|holder| holder.program.send_line("close"));
     for holder in &killed {
         assert_eq!(
-            lab.ask("kill-session", &[&holder.session])["session"],
+            round.ask("kill-session", &[&holder.session])["session"],
             holder.session
         );
     }
     let silence = ["session-expired", "close-observed"];
     let verdicts = [
-        judge_sessions(lab, &crashed, &["session-expired"], "connection-closed"),
-        judge_sessions(lab, &paused, &silence, "client-silent"),
-        judge_sessions(lab, &cut_off, &silence, "host-unreachable"),
-        judge_sessions(lab, &killed, &["session-killed"], "killed"),
+        judge_sessions(round, &crashed, &["session-expired"], "connection-closed"),
+        judge_sessions(round, &paused, &silence, "client-silent"),
+        judge_sessions(round, &cut_off, &silence, "host-unreachable"),
+        judge_sessions(round, &killed, &["session-killed"], "killed"),
         {
             closing
                 .iter_mut()
                 .for_each(|holder| assert!(holder.program.wait().success()));
-            judge_sessions(lab, &closing, &["session-closed"], "client-closed")
+            judge_sessions(round, &closing, &["session-closed"], "client-closed")
         },
     ];
     Ok(verdicts.concat())
 }
 
 /// Takes the leader away until the sessions of the clients that know no other member have expired.
-fn leader_outage(lab: &mut Lab, truth: &str, begin: fn(&mut Lab), end: fn(&mut Lab)) -> Outcome {
-    let address = lab.ensemble.client_address(lab.leader).to_string();
-    let holders = lab.start_holders(CLIENT_HOST, &address)?;
-    wait_until_starts_are_unrelated(lab);
-    begin(lab);
-    lab.ensemble.wait_for_log(lab.follower, "election started");
-    judge_election(lab, truth);
-    judge_sessions(lab, &holders, &["session-expired"], "member-failed");
-    end(lab);
-    let election = judge_election_after_rejoining(lab, truth);
-    let mut verdicts = judge_sessions(lab, &holders, &[], "member-failed");
+fn leader_outage(
+    round: &mut Round,
+    truth: &str,
+    begin: fn(&mut Round),
+    end: fn(&mut Round),
+) -> Outcome {
+    let address = round.ensemble.client_address(round.leader).to_string();
+    let holders = round.start_holders(CLIENT_HOST, &address)?;
+    wait_until_starts_are_unrelated(round);
+    begin(round);
+    round
+        .ensemble
+        .wait_for_log(round.follower, "election started");
+    judge_election(round, truth);
+    judge_sessions(round, &holders, &["session-expired"], "member-failed");
+    end(round);
+    let election = judge_election_after_rejoining(round, truth);
+    let mut verdicts = judge_sessions(round, &holders, &[], "member-failed");
     verdicts.push(election);
     Ok(verdicts)
 }
 
 /// A member that has started within a few ticks before a fault counts as another possible cause.
-fn wait_until_starts_are_unrelated(lab: &Lab) {
-    for sid in lab.ensemble.server_ids() {
+fn wait_until_starts_are_unrelated(round: &Round) {
+    for sid in round.ensemble.server_ids() {
         wait_for("an uptime of 10 s", || {
-            let metrics = lab.ensemble.send_four_letter_word(sid, "mntr");
+            let metrics = round.ensemble.send_four_letter_word(sid, "mntr");
             let uptime = metrics
                 .lines()
                 .find_map(|line| line.strip_prefix("zk_uptime\t"));
@@ -216,57 +224,59 @@ fn wait_until_starts_are_unrelated(lab: &Lab) {
     }
 }
 
-fn start_leader(lab: &mut Lab) {
-    assert!(lab.ensemble.start(lab.leader).is_ok());
+fn start_leader(round: &mut Round) {
+    assert!(round.ensemble.start(round.leader).is_ok());
 }
 
-fn crash(lab: &mut Lab) -> Outcome {
+fn crash(round: &mut Round) -> Outcome {
     leader_outage(
-        lab,
+        round,
         "crash",
-        |lab| lab.ensemble.kill(lab.leader),
+        |round| round.ensemble.kill(round.leader),
         start_leader,
     )
 }
 
-fn pause(lab: &mut Lab) -> Outcome {
+fn pause(round: &mut Round) -> Outcome {
     let verdicts = leader_outage(
-        lab,
+        round,
         "pause",
-        |lab| lab.ensemble.pause(lab.leader),
-        |lab| lab.ensemble.resume(lab.leader),
+        |round| round.ensemble.pause(round.leader),
+        |round| round.ensemble.resume(round.leader),
     )?;
-    let log = lab.ensemble.wait_for_log(lab.leader, "sent no heartbeat");
+    let log = round
+        .ensemble
+        .wait_for_log(round.leader, "sent no heartbeat");
     assert!(!log.contains("too few followers"), "{log}");
     Ok(verdicts)
 }
 
-fn partition(lab: &mut Lab) -> Outcome {
+fn partition(round: &mut Round) -> Outcome {
     leader_outage(
-        lab,
+        round,
         "partition",
-        |lab| lab.isolate(lab.leader),
-        |lab| lab.reconnect_members(),
+        |round| round.isolate(round.leader),
+        |round| round.reconnect_members(),
     )
 }
 
-fn restart(lab: &mut Lab) -> Outcome {
-    lab.ensemble.stop(lab.leader);
-    start_leader(lab);
-    Ok(vec![judge_election_after_rejoining(lab, "restart")])
+fn restart(round: &mut Round) -> Outcome {
+    round.ensemble.stop(round.leader);
+    start_leader(round);
+    Ok(vec![judge_election_after_rejoining(round, "restart")])
 }
 
-fn transfer(lab: &mut Lab) -> Outcome {
+fn transfer(round: &mut Round) -> Outcome {
     assert_eq!(
-        lab.ask("transfer-leader", &[])["previous_leader"],
-        lab.leader
+        round.ask("transfer-leader", &[])["previous_leader"],
+        round.leader
     );
-    Ok(vec![judge_election_after_rejoining(lab, "transfer")])
+    Ok(vec![judge_election_after_rejoining(round, "transfer")])
 }
 
-fn hung_disk(lab: &mut Lab) -> Outcome {
+fn hung_disk(round: &mut Round) -> Outcome {
     require_strace()?;
-    let mut client = connect(lab.ensemble.client_address(lab.follower));
+    let mut client = connect(round.ensemble.client_address(round.follower));
     let injection = FaultInjection {
         call: "fsync,fdatasync,msync,pwrite64,pwritev".to_owned(),
         fault: SyscallFault::Delay(1_000_000_000),
@@ -274,11 +284,11 @@ fn hung_disk(lab: &mut Lab) -> Outcome {
         file: None,
     };
     let (data_dir, trace) = (
-        lab.ensemble.data_dir(lab.leader),
-        lab.ensemble.scratch_path("trace"),
+        round.ensemble.data_dir(round.leader),
+        round.ensemble.scratch_path("trace"),
     );
     let tracer = AttachedTracer::attach(
-        lab.ensemble.server(lab.leader),
+        round.ensemble.server(round.leader),
         "SyncThread:0",
         &injection,
         &data_dir,
@@ -286,9 +296,9 @@ fn hung_disk(lab: &mut Lab) -> Outcome {
     );
     // The leader tolerates a hung disk for a minute, because its followers can commit without it.
     let started = Instant::now();
-    while !lab
+    while !round
         .ensemble
-        .read_log(lab.leader)
+        .read_log(round.leader)
         .contains("stepping down as leader: the local")
     {
         assert!(
@@ -298,7 +308,7 @@ fn hung_disk(lab: &mut Lab) -> Outcome {
         client.send(op::SET_DATA, &set_data_body("/data", b"", -1));
         thread::sleep(Duration::from_secs(1));
     }
-    judge_election(lab, "hung-disk");
+    judge_election(round, "hung-disk");
     drop(tracer);
-    Ok(vec![judge_election_after_rejoining(lab, "hung-disk")])
+    Ok(vec![judge_election_after_rejoining(round, "hung-disk")])
 }

@@ -18,14 +18,14 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// A lag is reported after 30 s.
 const OBSERVATION_TIME: Duration = Duration::from_secs(40);
 
-struct Lab {
+struct Members {
     ensemble: Ensemble,
     router: PacketRouter,
     leader: ServerId,
     follower: ServerId,
 }
 
-impl Lab {
+impl Members {
     fn start() -> Result<Self, SkipReason> {
         let plan = plan(&[ServerKind::Oxkeeper; 3]).with_sample_timing();
         let plan = plan.with_config("4lw.commands.whitelist", "srvr");
@@ -64,11 +64,11 @@ impl Lab {
 }
 
 fn check_reported(link: LinkConditions) -> Result<(), SkipReason> {
-    let lab = Lab::start()?;
-    assert!(lab.write_until_reported(link, 3 * ENSEMBLE_TIMEOUT));
+    let members = Members::start()?;
+    assert!(members.write_until_reported(link, 3 * ENSEMBLE_TIMEOUT));
     // The report outlasts its cause.
-    lab.router.set_conditions(&[], link);
-    let (status, follower) = (lab.run("status").stdout, lab.follower);
+    members.router.set_conditions(&[], link);
+    let (status, follower) = (members.run("status").stdout, members.follower);
     assert_contains(
         &status,
         &[&format!("Note: member {follower} keeps lagging")],
@@ -80,12 +80,12 @@ fn check_reported(link: LinkConditions) -> Result<(), SkipReason> {
     );
     assert_eq!(status.matches("Note:").count(), 1, "{status}");
     assert_contains(
-        &lab.run("events").stdout,
+        &members.run("events").stdout,
         &[&format!("follower {follower} lags")],
     );
     let anonymous = cluster(&[
         "status",
-        &lab.ensemble.client_address(lab.leader).to_string(),
+        &members.ensemble.client_address(members.leader).to_string(),
     ]);
     assert!(anonymous.stdout.contains("Health:") && !anonymous.stdout.contains("Note:"));
     Ok(())
@@ -106,12 +106,12 @@ pub(super) fn lag_on_a_lossy_link_is_reported() -> Result<(), SkipReason> {
 }
 
 pub(super) fn lag_of_a_distant_follower_is_not_reported() -> Result<(), SkipReason> {
-    let lab = Lab::start()?;
+    let members = Members::start()?;
     let link = LinkConditions {
         delay: Duration::from_millis(80),
         ..LinkConditions::default()
     };
-    assert!(!lab.write_until_reported(link, OBSERVATION_TIME));
-    assert!(!lab.run("status").stdout.contains("Note:"));
+    assert!(!members.write_until_reported(link, OBSERVATION_TIME));
+    assert!(!members.run("status").stdout.contains("Note:"));
     Ok(())
 }

@@ -2,11 +2,11 @@
 
 mod causes;
 mod failures;
-mod lab;
 mod lag;
 mod load_and_locks;
 mod record;
 mod requests;
+mod round;
 mod timeline;
 mod trouble;
 

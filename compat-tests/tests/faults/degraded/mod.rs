@@ -18,7 +18,7 @@ use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line
 use compat_tests::test_cases;
 
 use outcome::Outcome;
-use run::Lab;
+use run::Runner;
 use schedule::Schedule;
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -47,15 +47,18 @@ pub(crate) fn tests() -> Vec<TestCase> {
 
 /// With `OX_SERVER`, only that server is measured, and nothing is compared.
 fn compare(name: &str, schedule: Schedule) -> Result<(), SkipReason> {
-    let lab = Lab::create(schedule)?;
+    let runner = Runner::create(schedule)?;
     if std::env::var_os("OX_SERVER").is_some() {
         let kind = ServerKind::under_test();
-        print_line(format!("| {schedule} | {kind} | {} |", lab.run(0, kind)?));
+        print_line(format!(
+            "| {schedule} | {kind} | {} |",
+            runner.run(0, kind)?
+        ));
         return Ok(());
     }
     known::assert_no_new_difference(name, |repeat| {
         let run = |label: &str, kind| -> Result<Outcome, SkipReason> {
-            let outcome = lab.run(repeat, kind)?;
+            let outcome = runner.run(repeat, kind)?;
             print_line(format!("| {schedule} | {label} | {outcome} |"));
             Ok(outcome)
         };

@@ -34,13 +34,13 @@ const OUTAGE_DURATION: Duration = Duration::from_secs(15);
 const OBSERVER: ServerId = 4;
 
 /// The network on which the runs of one schedule take place.
-pub(super) struct Lab {
+pub(super) struct Runner {
     schedule: Schedule,
     router: PacketRouter,
     network: VirtualNetwork,
 }
 
-impl Lab {
+impl Runner {
     pub(super) fn create(schedule: Schedule) -> Result<Self, SkipReason> {
         require_strace()?;
         let network = VirtualNetwork::create(4)?;

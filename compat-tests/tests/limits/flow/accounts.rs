@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::LONG_SESSION_MS;
 use compat_tests::server::Server;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
@@ -10,8 +11,7 @@ use compat_tests::wire::{
 };
 
 use super::fixture::{
-    LONG_SESSION_MS, Members, Standalone, call, connect, resume, wait_for_empty_accounts,
-    wait_for_queued_reads,
+    Members, Standalone, call, connect, resume, wait_for_empty_accounts, wait_for_queued_reads,
 };
 use super::pipeline::{Pipeline, get_data, send_repeatedly};
 

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use compat_tests::lab::{Deployment, Lab, Topology};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 
 use super::driver::{Driver, Workload};
-use super::lab::{Deployment, Lab, Topology};
 
 const MEMBER_ROUND_TRIP: Duration = Duration::from_millis(3);
 const STANDALONE_SYNC: Duration = Duration::from_millis(5);

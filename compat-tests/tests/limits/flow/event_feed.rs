@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
+use compat_tests::lab::LONG_SESSION_MS;
 use compat_tests::wire::{
     Client, EVENT_XID, JuteReader, PERSISTENT, ReceiveResult, Request, WAIT_TIMEOUT,
     add_watch_body, op, request,
 };
 
-use super::fixture::{LONG_SESSION_MS, call, connect};
+use super::fixture::{call, connect};
 
 const ROOT: &str = "/feed";
 const NAME_BYTES: usize = 5000;

@@ -4,12 +4,12 @@
 use std::fs;
 use std::time::Duration;
 
+use compat_tests::lab::{Deployment, Lab, Topology};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, allow_connections, count_from_env, print_line};
 use compat_tests::test_cases;
 
 use super::driver::{Driver, Workload};
-use super::lab::{Deployment, Lab, Topology};
 
 const MEMBER_ROUND_TRIP: Duration = Duration::from_millis(2);
 const SYNC: Duration = Duration::from_millis(2);

@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::LONG_SESSION_MS;
 use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{Server, ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, Reply, Request};
 use tempfile::TempDir;
 
-/// A session timeout with which the clients of a test need no pings.
-pub(super) const LONG_SESSION_MS: i32 = 120_000;
 /// Identifies the log line of a disconnection for memory.
 pub(super) const OUTPUT_LIMIT: &str = "(output_limit)";
 /// The size of the large znodes and uploads, which is just below `jute.maxbuffer`.

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use compat_tests::lab::{Lab, Topology, link_with};
 use compat_tests::programs::kazoo_command;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
-
-use super::lab::{Lab, Topology, link_with};
 
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -12,6 +12,7 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId}
 use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::link_with;
 use compat_tests::mntr::parse_mntr;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
@@ -20,7 +21,6 @@ use compat_tests::synchronization::sync_methods_since_startup;
 use compat_tests::wire::{Client, PERSISTENT, request};
 
 use super::figures::JVM_OPTIONS;
-use super::lab::link_with;
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(40);

@@ -10,7 +10,6 @@ mod event_feed;
 mod figures;
 mod fixture;
 mod kazoo;
-mod lab;
 mod large_writes;
 mod lock_holders;
 mod pipeline;

@@ -1,13 +1,14 @@
 //! Reads that wait behind their session's writes hold back no later write, and stay in order.
 
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::LONG_SESSION_MS;
 use compat_tests::server::Server;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{EPHEMERAL, JuteWriter, PERSISTENT, Request, op, path_body, request};
 
 use super::fixture::{
-    LONG_SESSION_MS, MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted,
-    connect, expect_proposals, is_oxkeeper, resume, wait_for_empty_accounts,
+    MEGABYTE, Members, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted, connect,
+    expect_proposals, is_oxkeeper, resume, wait_for_empty_accounts,
 };
 use super::pipeline::{Pipeline, get_data, multi_read, send_repeatedly};
 

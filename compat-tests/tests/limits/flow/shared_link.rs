@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::faults::cgroup::MemoryCgroup;
 use compat_tests::faults::router::LinkConditions;
+use compat_tests::lab::{LONG_SESSION_MS, Lab};
 use compat_tests::mntr::fetch_metric;
 use compat_tests::programs::expect_success;
 use compat_tests::server::{Server, ServerKind};
@@ -15,10 +16,7 @@ use compat_tests::wire::{
     Client, PERSISTENT, Request, create_request_body, encode_request, op, request,
 };
 
-use super::fixture::{
-    LONG_SESSION_MS, MEGABYTE, assert_nobody_was_evicted, call, connect, wait_for_empty_accounts,
-};
-use super::lab::Lab;
+use super::fixture::{MEGABYTE, assert_nobody_was_evicted, call, connect, wait_for_empty_accounts};
 use super::pipeline::get_data;
 use super::watchers::check_slow_watcher;
 

@@ -6,14 +6,15 @@ use std::thread;
 use std::time::Duration;
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::lab::LONG_SESSION_MS;
 use compat_tests::server::{Server, budget_binary, require_oxkeeper};
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{EPHEMERAL, PERSISTENT, WAIT_TIMEOUT, request};
 
 use super::event_feed::{EventFeed, WatchMode, add_watch};
 use super::fixture::{
-    LONG_SESSION_MS, MEGABYTE, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted, call, connect,
-    expect_proposals, resume, wait_for_empty_accounts,
+    MEGABYTE, OUTPUT_LIMIT, Standalone, assert_nobody_was_evicted, call, connect, expect_proposals,
+    resume, wait_for_empty_accounts,
 };
 use super::pipeline::Pipeline;
 

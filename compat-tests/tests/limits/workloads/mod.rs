@@ -3,10 +3,10 @@
 
 mod client;
 mod generate;
-mod lab;
 mod plan;
 mod requests;
 mod run;
+mod testbed;
 mod transport;
 mod verdict;
 
@@ -17,8 +17,8 @@ use std::io::Write as _;
 use compat_tests::faults::namespaces::reexec_in_namespaces;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line, with_setup};
 
-use lab::Lab;
 use plan::Plan;
+use testbed::Testbed;
 use verdict::Comparison;
 
 /// A difference counts only if Oxkeeper's best of this many runs is worse than Apache's worst.
@@ -47,11 +47,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
 
 /// `selector` is the variable of `make compat-workloads` that selects this plan.
 fn compare(plan: &Plan, selector: &str) -> Result<(), SkipReason> {
-    let lab = Lab::start(plan)?;
+    let testbed = Testbed::start(plan)?;
     let mut report = format!("{selector}: {plan}\n");
     let mut comparison = Comparison::new(plan);
     for number in 1..=RUNS {
-        let [subject, apache] = lab.run(number);
+        let [subject, apache] = testbed.run(number);
         for (group, (ours, theirs)) in subject.iter().zip(&apache).enumerate() {
             let line = format!("   run {number}, group {group}: {ours} | Apache: {theirs}");
             writeln!(report, "{line}").expect("write to a String");
@@ -68,8 +68,8 @@ fn compare(plan: &Plan, selector: &str) -> Result<(), SkipReason> {
     for difference in comparison.excused() {
         writeln!(report, "   excused: {difference}").expect("write to a String");
     }
-    print_line(format!("{report}   {}", lab.measure_conditions()));
-    drop(lab);
+    print_line(format!("{report}   {}", testbed.measure_conditions()));
+    drop(testbed);
     let failures = comparison.failures();
     assert!(
         failures.is_empty(),

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::wait_for;
 
+use super::cluster::{Cluster, EVENTS};
 use super::drivers::{Drivers, Library};
 use super::history::{Event, History};
-use super::lab::{EVENTS, Lab};
 use super::relay::start_slow_relay;
 use super::situation::{Role, Situation};
 
@@ -33,8 +33,8 @@ pub(super) struct Holders {
 
 impl Holders {
     /// Returns when every holder has its lock or has failed.
-    pub(super) fn acquire(drivers: Drivers, lab: &Lab, situation: Situation) -> Self {
-        let holders = place(lab, situation);
+    pub(super) fn acquire(drivers: Drivers, cluster: &Cluster, situation: Situation) -> Self {
+        let holders = place(cluster, situation);
         let mut this = Self { drivers, holders };
         this.send_in_phase(|id, holder| {
             let servers = Vec::from_iter(holder.servers.iter().map(ToString::to_string));
@@ -85,9 +85,9 @@ impl Holders {
 }
 
 /// Returns the holders in the order of their phases.
-fn place(lab: &Lab, situation: Situation) -> Vec<Holder> {
+fn place(cluster: &Cluster, situation: Situation) -> Vec<Holder> {
     let mut servers =
-        [Role::Leader, Role::Follower, Role::OtherFollower].map(|role| lab.address(role));
+        [Role::Leader, Role::Follower, Role::OtherFollower].map(|role| cluster.address(role));
     let mut holders = Vec::new();
     for &seconds in situation.session_timeouts() {
         let timeout = Duration::from_secs(seconds);
@@ -107,7 +107,7 @@ fn place(lab: &Lab, situation: Situation) -> Vec<Holder> {
             servers.rotate_left(1);
         }
         if situation == Situation::EventBacklog {
-            let relay = start_slow_relay(lab.address(Role::Follower));
+            let relay = start_slow_relay(cluster.address(Role::Follower));
             holders.push(Holder {
                 is_watcher: true,
                 ..holder(Library::Curator, &[relay], 0)

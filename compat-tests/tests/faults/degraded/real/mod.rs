@@ -1,9 +1,9 @@
 //! Compares what lock holders with Curator, kazoo and go-zookeeper experience in fixed situations.
 
+mod cluster;
 mod drivers;
 mod history;
 mod holders;
-mod lab;
 mod relay;
 mod report;
 mod rivals;

@@ -10,10 +10,10 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, EPHEMERAL, PERSISTENT};
 
+use super::cluster::{Cluster, EVENTS};
 use super::drivers::Drivers;
 use super::history::Event;
 use super::holders::{Holder, Holders};
-use super::lab::{EVENTS, Lab};
 use super::report::{Group, Report};
 use super::rivals::{Rivals, SESSIONS};
 use super::situation::{Role, Situation};
@@ -26,19 +26,19 @@ const COOL_DOWN: Duration = Duration::from_secs(20);
 pub(super) fn measure(situation: Situation, kind: ServerKind) -> Result<Report, SkipReason> {
     let startup = lock_startup();
     let drivers = Drivers::start()?;
-    let mut lab = Lab::start(kind, situation.voters())?;
-    let mut client = Client::connect(lab.address(Role::Leader));
+    let mut cluster = Cluster::start(kind, situation.voters())?;
+    let mut client = Client::connect(cluster.address(Role::Leader));
     for path in [PATH, SESSIONS, EVENTS, "/locks"] {
         client.create(path, b"", PERSISTENT);
     }
     client.close();
     drop(startup);
-    let mut holders = Holders::acquire(drivers, &lab, situation);
-    let groups = find_groups(&lab, situation, holders.update());
-    let rivals = Rivals::start(&lab.running_addresses());
+    let mut holders = Holders::acquire(drivers, &cluster, situation);
+    let groups = find_groups(&cluster, situation, holders.update());
+    let rivals = Rivals::start(&cluster.running_addresses());
 
     // Without writes, a stalled disk would have no effect.
-    let (first_member, progress) = (lab.address(Role::OtherFollower), Progress::default());
+    let (first_member, progress) = (cluster.address(Role::OtherFollower), Progress::default());
     let writer = ObservedClient {
         members: &[first_member],
         first_member,
@@ -54,14 +54,14 @@ pub(super) fn measure(situation: Situation, kind: ServerKind) -> Result<Report, 
             (progress.started.load(Ordering::Relaxed) > 0).then_some(())
         });
         holders.spread_pings();
-        let dead_clients = open_dead_clients(&lab, situation);
-        rivals.wait_for_listings(&lab.running_addresses());
+        let dead_clients = open_dead_clients(&cluster, situation);
+        rivals.wait_for_listings(&cluster.running_addresses());
         let start = SystemTime::now();
-        lab.inject(situation);
+        cluster.inject(situation);
         sleep(COOL_DOWN);
         (dead_clients, start)
     });
-    let freed_at = rivals.wait_for_listings(&lab.running_addresses());
+    let freed_at = rivals.wait_for_listings(&cluster.running_addresses());
     let end = SystemTime::now();
 
     let (mut report, mut excluded) = (Report::default(), 0);
@@ -105,9 +105,9 @@ fn lock_startup() -> File {
 
 /// Returns the group of each holder that has a session. It depends on the member that has really
 /// opened the session, whose ID is the first byte of the session's.
-fn find_groups(lab: &Lab, situation: Situation, holders: &[Holder]) -> Vec<Option<Group>> {
-    let minority = situation.minority().map(|role| lab.member(role));
-    let mut client = Client::connect(lab.address(Role::Leader));
+fn find_groups(cluster: &Cluster, situation: Situation, holders: &[Holder]) -> Vec<Option<Group>> {
+    let minority = situation.minority().map(|role| cluster.member(role));
+    let mut client = Client::connect(cluster.address(Role::Leader));
     let groups = Vec::from_iter(holders.iter().enumerate().map(|(id, holder)| {
         let (_, stat) = client.get(&format!("{SESSIONS}/{id}"))?;
         let member = ServerId::from(stat.ephemeral_owner.to_be_bytes()[0]);
@@ -124,13 +124,13 @@ fn find_groups(lab: &Lab, situation: Situation, holders: &[Holder]) -> Vec<Optio
 }
 
 /// Opens the sessions that never send again, and returns each with its ephemeral's name and its timeout.
-fn open_dead_clients(lab: &Lab, situation: Situation) -> Vec<(String, Duration, Client)> {
+fn open_dead_clients(cluster: &Cluster, situation: Situation) -> Vec<(String, Duration, Client)> {
     if situation != Situation::DeadClientsOnFlappingLink {
         return Vec::new();
     }
     let open = |&seconds: &u64| {
         let timeout_ms = (seconds * 1000).try_into().expect("the timeout is short");
-        let client = Client::open_session(lab.address(Role::Follower), timeout_ms);
+        let client = Client::open_session(cluster.address(Role::Follower), timeout_ms);
         let (mut client, name) = (client.expect("open a session"), format!("dead-{seconds}"));
         client.create(&format!("{SESSIONS}/{name}"), b"", EPHEMERAL);
         (name, Duration::from_secs(seconds), client)

@@ -29,14 +29,14 @@ const OUTAGE: LinkConditions = LinkConditions {
     megabits: None,
 };
 
-pub(super) struct Lab {
+pub(super) struct Cluster {
     router: PacketRouter,
     ensemble: Ensemble,
     /// The running members, indexed by [`Role`].
     members: Vec<ServerId>,
 }
 
-impl Lab {
+impl Cluster {
     /// Starts three members with the timing of `zoo_sample.cfg`.
     pub(super) fn start(kind: ServerKind, voters: u8) -> Result<Self, SkipReason> {
         require_root_and_commands(&["cc", "ss"])?;
@@ -115,9 +115,9 @@ impl Lab {
             }
             Situation::LeaderPause(seconds) => self.pause(Leader, secs(seconds)),
             Situation::LeaderPauseWithSlowSyncs(seconds) => {
-                self.with_slow_syncs(&[Leader, Follower, OtherFollower], millis(500), |lab| {
+                self.with_slow_syncs(&[Leader, Follower, OtherFollower], millis(500), |cluster| {
                     sleep(secs(2));
-                    lab.pause(Leader, secs(seconds));
+                    cluster.pause(Leader, secs(seconds));
                     sleep(secs(10));
                 });
             }
@@ -134,8 +134,8 @@ impl Lab {
                 self.ensemble.kill(self.member(Leader));
             }
             Situation::CrashDuringDiskStall(seconds) => {
-                self.with_slow_syncs(&[OtherFollower], secs(seconds), |lab| {
-                    lab.ensemble.kill(lab.member(Follower));
+                self.with_slow_syncs(&[OtherFollower], secs(seconds), |cluster| {
+                    cluster.ensemble.kill(cluster.member(Follower));
                     sleep(secs(seconds));
                 });
             }

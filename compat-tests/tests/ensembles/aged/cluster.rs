@@ -26,7 +26,7 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Four-letter words cost a JVM enough to matter at the usual interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct Lab {
+pub(super) struct AgedCluster {
     pub(super) ensemble: Ensemble,
     pub(super) version: ApacheVersion,
     /// The znodes that must exist.
@@ -42,7 +42,7 @@ pub(super) struct Burst {
     paths: Vec<Option<String>>,
 }
 
-impl Lab {
+impl AgedCluster {
     pub(super) fn start(
         version: ApacheVersion,
         snap_count: usize,
@@ -65,28 +65,28 @@ impl Lab {
                 .client_ports(ClientPorts::InClientPortKey)
                 .with_config("snapshot.trust.empty", "true");
         }
-        let mut lab = Self {
+        let mut cluster = Self {
             ensemble: plan.build_on_network()?,
             version,
             acknowledged: BTreeSet::new(),
             is_stuck: false,
             names: 0,
         };
-        let members = lab.ensemble.server_ids();
+        let members = cluster.ensemble.server_ids();
         for &sid in &members {
-            lab.ensemble.start(sid)?;
+            cluster.ensemble.start(sid)?;
         }
-        lab.wait_until_serving(&members, ENSEMBLE_TIMEOUT);
+        cluster.wait_until_serving(&members, ENSEMBLE_TIMEOUT);
         // On a busy machine, JVMs that are still loading classes lose their first leader.
         wait_for("the first znodes", || {
-            let mut client = lab.connect(1, 2000)?;
+            let mut client = cluster.connect(1, 2000)?;
             PARENTS.into_iter().try_for_each(|parent| {
                 client.send(op::CREATE, &create_request_body(parent, b"", 0));
                 client.receive_reply().ok().map(drop)
             })
         });
-        lab.write(1, snap_count);
-        Ok(lab)
+        cluster.write(1, snap_count);
+        Ok(cluster)
     }
 
     /// Ends all faults, and restarts stopped members as a supervisor would. Returns whether all serve.

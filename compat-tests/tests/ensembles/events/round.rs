@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// The three members, and a host for clients.
-pub(super) const HOSTS_PER_LAB: usize = 4;
+pub(super) const HOSTS_PER_ROUND: usize = 4;
 pub(super) const CLIENT_HOST: usize = 4;
 
 const SESSION_TIMEOUT_MS: &str = "12000";
@@ -25,7 +25,7 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Held while processes start, so that concurrent rounds do not starve each other.
 static STARTING: Mutex<()> = Mutex::new(());
 
-pub(super) struct Lab {
+pub(super) struct Round {
     pub(super) ensemble: Ensemble,
     pub(super) leader: ServerId,
     /// The member that is asked. It is never the target of a fault.
@@ -47,7 +47,7 @@ impl Holder {
     }
 }
 
-impl Lab {
+impl Round {
     pub(super) fn start(hosts: &[HostNamespace]) -> Result<Self, SkipReason> {
         let _turn = STARTING.lock();
         let plan = plan(&[ServerKind::Oxkeeper; 3]).with_sample_timing();

@@ -38,7 +38,7 @@ const WARM_UP_CALLS: usize = 300;
 const REHEARSAL: Duration = Duration::from_millis(700);
 const MAX_REHEARSING_CLIENTS: usize = 20;
 
-pub(super) struct Lab<'a> {
+pub(super) struct Testbed<'a> {
     plan: &'a Plan,
     /// The server under test, and Apache ZooKeeper.
     deployments: Vec<Deployment>,
@@ -49,7 +49,7 @@ pub(super) struct Lab<'a> {
     _network: VirtualNetwork,
 }
 
-impl<'a> Lab<'a> {
+impl<'a> Testbed<'a> {
     /// Starts both deployments, and warms them up.
     pub(super) fn start(plan: &'a Plan) -> Result<Self, SkipReason> {
         allow_connections(2 * plan.groups.iter().map(|group| group.clients).sum::<usize>())?;

@@ -5,29 +5,30 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace};
-use compat_tests::faults::namespaces::NETNS_DIR;
-use compat_tests::faults::network::VirtualNetwork;
-use compat_tests::faults::require_root_and_commands;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
-use compat_tests::faults::slow_sync::SlowSync;
-use compat_tests::ports::ReservedPort;
-use compat_tests::programs::assert_succeeds;
-use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::SkipReason;
+use crate::ensemble::{Ensemble, EnsembleBuilder, HostNamespace};
+use crate::faults::namespaces::NETNS_DIR;
+use crate::faults::network::VirtualNetwork;
+use crate::faults::require_root_and_commands;
+use crate::faults::router::{LinkConditions, PacketRouter};
+use crate::faults::slow_sync::SlowSync;
+use crate::ports::ReservedPort;
+use crate::programs::assert_succeeds;
+use crate::server::{Server, ServerKind, ServerSetup};
+use crate::suite::SkipReason;
 use tempfile::TempDir;
 
-use super::fixture::LONG_SESSION_MS;
+/// The longest session timeout of a standalone server, with which a test's clients need no pings.
+pub const LONG_SESSION_MS: i32 = 120_000;
 
 #[derive(Clone, Copy)]
-pub(super) enum Topology {
+pub enum Topology {
     Standalone,
     /// Three members, of which the clients use a follower.
     Ensemble,
 }
 
 impl Topology {
-    pub(super) fn hosts(self) -> u8 {
+    pub fn hosts(self) -> u8 {
         match self {
             Self::Standalone => 1,
             Self::Ensemble => 3,
@@ -36,7 +37,7 @@ impl Topology {
 }
 
 /// Returns the conditions of a link with this round trip and unlimited bandwidth.
-pub(super) fn link_with(round_trip: Duration) -> LinkConditions {
+pub fn link_with(round_trip: Duration) -> LinkConditions {
     LinkConditions {
         delay: round_trip / 2,
         ..LinkConditions::default()
@@ -44,23 +45,20 @@ pub(super) fn link_with(round_trip: Duration) -> LinkConditions {
 }
 
 /// A network that must outlive its deployments.
-pub(super) struct Lab {
-    pub(super) router: PacketRouter,
+pub struct Lab {
+    pub router: PacketRouter,
     unused_hosts: Vec<HostNamespace>,
     _network: VirtualNetwork,
 }
 
 impl Lab {
     /// Creates `hosts` hosts with this round trip between them.
-    pub(super) fn create(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
+    pub fn create(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
         Self::create_with(hosts, round_trip, PacketRouter::start_with_clients)
     }
 
     /// Like [`Self::create`], but the clients bypass the router, which would limit their rate.
-    pub(super) fn create_with_local_clients(
-        hosts: u8,
-        round_trip: Duration,
-    ) -> Result<Self, SkipReason> {
+    pub fn create_with_local_clients(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
         Self::create_with(hosts, round_trip, PacketRouter::start)
     }
 
@@ -81,7 +79,7 @@ impl Lab {
     }
 
     /// Starts servers on unused hosts. Their syncs are measured, but not prolonged.
-    pub(super) fn deploy(
+    pub fn deploy(
         &mut self,
         kind: ServerKind,
         topology: Topology,
@@ -92,7 +90,7 @@ impl Lab {
         }
     }
 
-    pub(super) fn deploy_standalone(
+    pub fn deploy_standalone(
         &mut self,
         kind: ServerKind,
         configure: impl FnOnce(ServerSetup) -> Result<ServerSetup, SkipReason>,
@@ -114,7 +112,7 @@ impl Lab {
         })
     }
 
-    pub(super) fn deploy_ensemble(
+    pub fn deploy_ensemble(
         &mut self,
         kind: ServerKind,
         configure: impl Fn(ServerSetup) -> ServerSetup,
@@ -149,22 +147,22 @@ enum Servers {
     Ensemble(Ensemble, Vec<HostNamespace>),
 }
 
-pub(super) struct Deployment {
+pub struct Deployment {
     servers: Servers,
-    pub(super) sync: SlowSync,
+    pub sync: SlowSync,
     _home: TempDir,
 }
 
 impl Deployment {
     /// Returns the server that the clients use.
-    pub(super) fn server(&self) -> &Server {
+    pub fn server(&self) -> &Server {
         match &self.servers {
             Servers::Standalone(server) => server,
             Servers::Ensemble(ensemble, _) => ensemble.server(ensemble.learner_ids()[0]),
         }
     }
 
-    pub(super) fn all_servers(&self) -> Vec<&Server> {
+    pub fn all_servers(&self) -> Vec<&Server> {
         match &self.servers {
             Servers::Standalone(server) => vec![server],
             Servers::Ensemble(ensemble, _) => {
@@ -174,7 +172,7 @@ impl Deployment {
         }
     }
 
-    pub(super) fn measure_conditions(&self) -> Conditions {
+    pub fn measure_conditions(&self) -> Conditions {
         Conditions {
             sync: self.sync.median_duration(),
             client_round_trip: median_connect_time(self.server().address()),
@@ -190,7 +188,7 @@ impl Deployment {
 }
 
 /// The measured sync time and round trips of a deployment.
-pub(super) struct Conditions {
+pub struct Conditions {
     sync: Duration,
     client_round_trip: Duration,
     member_round_trip: Option<Duration>,
@@ -199,7 +197,7 @@ pub(super) struct Conditions {
 impl Conditions {
     /// Returns the least time for a write to [`Deployment::server`]. Through a follower, the request,
     /// the proposal, the acknowledgment and the commit each cross a link.
-    pub(super) fn write_limit(&self) -> Duration {
+    pub fn write_limit(&self) -> Duration {
         self.client_round_trip + 2 * self.member_round_trip.unwrap_or_default() + self.sync
     }
 }
