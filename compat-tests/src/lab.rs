@@ -1,4 +1,4 @@
-//! Servers on a virtual network, whose members and clients all sit behind the packet router.
+//! Servers on a virtual network, behind a packet router that delays, limits and drops their traffic.
 
 use std::fmt;
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use crate::ensemble::{Ensemble, EnsembleBuilder, HostNamespace};
 use crate::faults::namespaces::NETNS_DIR;
 use crate::faults::network::VirtualNetwork;
 use crate::faults::require_root_and_commands;
-use crate::faults::router::{LinkConditions, PacketRouter};
+use crate::faults::router::{LinkConditions, PacketRouter, Routing};
 use crate::faults::slow_sync::SlowSync;
 use crate::ports::ReservedPort;
 use crate::programs::assert_succeeds;
@@ -20,6 +20,7 @@ use tempfile::TempDir;
 /// The longest session timeout of a standalone server, with which a test's clients need no pings.
 pub const LONG_SESSION_MS: i32 = 120_000;
 
+/// The servers of a [`Deployment`].
 #[derive(Clone, Copy)]
 pub enum Topology {
     Standalone,
@@ -36,46 +37,52 @@ impl Topology {
     }
 }
 
-/// Returns the conditions of a link with this round trip and unlimited bandwidth.
-pub fn link_with(round_trip: Duration) -> LinkConditions {
-    LinkConditions {
-        delay: round_trip / 2,
-        ..LinkConditions::default()
-    }
-}
-
-/// A network that must outlive its deployments.
+/// Hosts and their router. It must outlive the servers on its hosts.
 pub struct Lab {
     pub router: PacketRouter,
-    unused_hosts: Vec<HostNamespace>,
-    _network: VirtualNetwork,
+    used_hosts: usize,
+    network: VirtualNetwork,
 }
 
 impl Lab {
-    /// Creates `hosts` hosts with this round trip between them.
-    pub fn create(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
-        Self::create_with(hosts, round_trip, PacketRouter::start_with_clients)
-    }
-
-    /// Like [`Self::create`], but the clients bypass the router, which would limit their rate.
-    pub fn create_with_local_clients(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
-        Self::create_with(hosts, round_trip, PacketRouter::start)
-    }
-
-    fn create_with(
-        hosts: u8,
-        round_trip: Duration,
-        start_router: fn(&VirtualNetwork, u64) -> Result<PacketRouter, SkipReason>,
-    ) -> Result<Self, SkipReason> {
-        require_root_and_commands(&["nsenter", "ss"])?;
+    /// Creates `hosts` hosts with perfect links. `seed` determines which packets a lossy link drops.
+    pub fn create(hosts: u8, routing: Routing, seed: u64) -> Result<Self, SkipReason> {
         let network = VirtualNetwork::create(hosts)?;
-        let router = start_router(&network, 0)?;
-        router.set_conditions(&Vec::from_iter(1..=hosts.into()), link_with(round_trip));
         Ok(Self {
-            router,
-            unused_hosts: network.host_namespaces(),
-            _network: network,
+            router: PacketRouter::start(&network, routing, seed)?,
+            used_hosts: 0,
+            network,
         })
+    }
+
+    /// Creates `hosts` hosts with this round trip between them.
+    pub fn with_round_trip(
+        hosts: u8,
+        routing: Routing,
+        round_trip: Duration,
+    ) -> Result<Self, SkipReason> {
+        let lab = Self::create(hosts, routing, 0)?;
+        let link = LinkConditions::with_round_trip(round_trip);
+        lab.router.set_all_conditions(link);
+        Ok(lab)
+    }
+
+    /// Returns all hosts, in the order of their numbers.
+    pub fn hosts(&self) -> Vec<HostNamespace> {
+        self.network.host_namespaces()
+    }
+
+    fn take_hosts(&mut self, count: usize) -> Vec<HostNamespace> {
+        let hosts = self.hosts()[self.used_hosts..][..count].to_vec();
+        self.used_hosts += count;
+        hosts
+    }
+
+    /// Configures an ensemble on unused hosts, without starting it. The members of the first ensemble
+    /// have the numbers of their hosts as IDs.
+    pub fn build(&mut self, builder: EnsembleBuilder) -> Ensemble {
+        let hosts = self.take_hosts(builder.member_count());
+        builder.with_namespaces(hosts).build()
     }
 
     /// Starts servers on unused hosts. Their syncs are measured, but not prolonged.
@@ -95,7 +102,7 @@ impl Lab {
         kind: ServerKind,
         configure: impl FnOnce(ServerSetup) -> Result<ServerSetup, SkipReason>,
     ) -> Result<Deployment, SkipReason> {
-        let host = self.unused_hosts.remove(0);
+        let host = self.take_hosts(1).remove(0);
         let (home, sync) = measured_syncs()?;
         let port = ReservedPort::reserve();
         // `ip netns exec` would remount /sys, and hide the server's cgroup.
@@ -117,7 +124,7 @@ impl Lab {
         kind: ServerKind,
         configure: impl Fn(ServerSetup) -> ServerSetup,
     ) -> Result<Deployment, SkipReason> {
-        let hosts = Vec::from_iter(self.unused_hosts.drain(..3));
+        let hosts = self.take_hosts(3);
         let (home, sync) = measured_syncs()?;
         let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3])
             .with_sample_timing()
@@ -136,6 +143,7 @@ impl Lab {
 }
 
 fn measured_syncs() -> Result<(TempDir, SlowSync), SkipReason> {
+    require_root_and_commands(&["nsenter", "ss"])?;
     let dir = tempfile::tempdir().expect("create a temporary directory");
     let sync = SlowSync::new(dir.path())?;
     sync.set_duration(Duration::ZERO);
@@ -147,6 +155,7 @@ enum Servers {
     Ensemble(Ensemble, Vec<HostNamespace>),
 }
 
+/// Running servers whose syncs are measured.
 pub struct Deployment {
     servers: Servers,
     pub sync: SlowSync,

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Command;
 
 use super::{Ensemble, EnsembleMember};
 use crate::faults::network::VirtualNetwork;
@@ -46,6 +47,13 @@ impl HostNamespace {
     /// Returns the name under which `ip netns` knows the namespace.
     pub fn name(&self) -> &str {
         self.enter.last().expect("the wrapper names the namespace")
+    }
+
+    /// Returns a command that runs its arguments in this namespace.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.enter[0]);
+        command.args(&self.enter[1..]);
+        command
     }
 }
 
@@ -200,9 +208,14 @@ impl EnsembleBuilder {
         ensemble
     }
 
+    /// Returns the number of voters and observers.
+    pub(crate) fn member_count(&self) -> usize {
+        self.voters.len() + self.observers.len()
+    }
+
     /// Like [`Self::build`], but gives each member a host on a new virtual network.
     pub fn build_on_network(self) -> Result<Ensemble, SkipReason> {
-        let hosts = u8::try_from(self.voters.len() + self.observers.len());
+        let hosts = u8::try_from(self.member_count());
         let network = VirtualNetwork::create(hosts.expect("fewer than 256 members"))?;
         let mut ensemble = self.with_namespaces(network.host_namespaces()).build();
         ensemble.network = Some(network);

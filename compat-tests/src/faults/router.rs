@@ -1,8 +1,8 @@
 //! Routes the IP packets between the hosts of a [`VirtualNetwork`] through this process, which drops,
 //! delays and paces them. TCP retransmission and congestion control are therefore real.
 //!
-//! Invariant: traffic between a host and the test process is affected only after
-//! [`PacketRouter::start_with_clients`].
+//! Invariant: traffic between a host and the test process is not affected with
+//! [`Routing::Hosts`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -25,7 +25,7 @@ const BUFFER_TIME: Duration = Duration::from_millis(100);
 
 const ETHERNET_MTU: usize = 1500;
 const JUMBO_MTU: usize = 9000;
-/// The nice value of the threads of [`PacketRouter::start_low_overhead`].
+/// The nice value of the threads of [`Routing::LowOverhead`].
 const RAISED_PRIORITY: i32 = -10;
 
 /// The ID of the test process and its children. Hosts are numbered from 1.
@@ -40,6 +40,36 @@ pub struct LinkConditions {
     pub loss: f64,
     /// The bandwidth in Mbit/s, if it is limited.
     pub megabits: Option<u32>,
+}
+
+impl LinkConditions {
+    /// A link that drops every packet.
+    pub const OUTAGE: Self = Self {
+        delay: Duration::ZERO,
+        loss: 1.0,
+        megabits: None,
+    };
+
+    /// Returns a link with this round trip and unlimited bandwidth.
+    pub fn with_round_trip(round_trip: Duration) -> Self {
+        Self {
+            delay: round_trip / 2,
+            ..Self::default()
+        }
+    }
+}
+
+/// The traffic that passes through the router.
+#[derive(Clone, Copy, Debug)]
+pub enum Routing {
+    /// The traffic between the hosts. The clients bypass the router, which would limit their rate.
+    Hosts,
+    /// Also that of the clients, which are the test process and its children. All clients share one
+    /// link to each host.
+    HostsAndClients,
+    /// Like `HostsAndClients`, but keeps the delays accurate on a busy machine: the links carry jumbo
+    /// frames, and the router's threads get a higher priority if that is permitted.
+    LowOverhead,
 }
 
 type LinkTable = Arc<Mutex<BTreeMap<(ServerId, ServerId), LinkConditions>>>;
@@ -63,26 +93,25 @@ pub struct PacketRouter {
 }
 
 impl PacketRouter {
-    /// Takes over the traffic between the hosts. `seed` determines which packets are lost.
-    pub fn start(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
-        Self::start_between(&host_endpoints(network), seed, ETHERNET_MTU)
-    }
-
-    /// Like [`Self::start`], but also takes over the traffic between the hosts and the clients, which
-    /// are the test process and its children. All clients share one link to each host.
-    pub fn start_with_clients(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
-        Self::start_between(&all_endpoints(network), seed, ETHERNET_MTU)
-    }
-
-    /// Like [`Self::start_with_clients`], but keeps the delays accurate on a busy machine: the links
-    /// carry jumbo frames, and the router's threads get a higher priority if that is permitted.
-    pub fn start_low_overhead(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
+    /// Takes over the traffic. `seed` determines which packets are lost.
+    pub(crate) fn start(
+        network: &VirtualNetwork,
+        routing: Routing,
+        seed: u64,
+    ) -> Result<Self, SkipReason> {
         // On Linux, the priority belongs to a thread, and the threads that it spawns inherit it.
-        let start = || {
+        let start_with_priority = || {
             let _ = rustix::process::setpriority_process(None, RAISED_PRIORITY);
             Self::start_between(&all_endpoints(network), seed, JUMBO_MTU)
         };
-        thread::scope(|scope| scope.spawn(start).join()).expect("start the router")
+        match routing {
+            Routing::Hosts => Self::start_between(&host_endpoints(network), seed, ETHERNET_MTU),
+            Routing::HostsAndClients => {
+                Self::start_between(&all_endpoints(network), seed, ETHERNET_MTU)
+            }
+            Routing::LowOverhead => thread::scope(|scope| scope.spawn(start_with_priority).join())
+                .expect("start the router"),
+        }
     }
 
     fn start_between(endpoints: &[Endpoint], seed: u64, mtu: usize) -> Result<Self, SkipReason> {
@@ -119,6 +148,11 @@ impl PacketRouter {
                 links.extend([((host, other), conditions), ((other, host), conditions)]);
             }
         }
+    }
+
+    /// Applies `conditions` to all links between hosts.
+    pub fn set_all_conditions(&self, conditions: LinkConditions) {
+        self.set_conditions(&Vec::from_iter(1..=self.hosts), conditions);
     }
 
     /// Applies `conditions` to the links between the clients and each host.

@@ -3,8 +3,9 @@
 //! The ensembles have the default `preAllocSize`, and their only snapshots are of the empty tree.
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
+use compat_tests::lab::Lab;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, released_binary};
 use compat_tests::suite::{SkipReason, TestCase};
@@ -123,11 +124,11 @@ fn slow_log_search_ends_with_a_snapshot() -> Result<(), SkipReason> {
 /// Forms a quorum of three out of five, although one snapshot takes twice as long as `initLimit`.
 fn check_slow_snapshot(waiting_voter: ServerKind) -> Result<(), SkipReason> {
     let kinds = [OXKEEPER, OXKEEPER, OXKEEPER, waiting_voter, OXKEEPER];
-    let mut ensemble = EnsembleBuilder::with_voters(&kinds)
+    let mut lab = Lab::create(5, Routing::Hosts, 0)?;
+    let plan = EnsembleBuilder::with_voters(&kinds)
         .with_config("initLimit", "8")
-        .with_config("snapshotSizeFactor", "-1")
-        .build_on_network()?;
-    let router = PacketRouter::start(ensemble.network(), 0)?;
+        .with_config("snapshotSizeFactor", "-1");
+    let mut ensemble = lab.build(plan);
     ensemble.start_all()?;
     Client::connect(ensemble.client_address(5)).close();
     ensemble.wait_for_same_zxid();
@@ -149,7 +150,7 @@ fn check_slow_snapshot(waiting_voter: ServerKind) -> Result<(), SkipReason> {
         megabits: Some(20),
         ..LinkConditions::default()
     };
-    router.set_conditions(&[LEARNER], slow_link);
+    lab.router.set_conditions(&[LEARNER], slow_link);
     ensemble.start(LEARNER)?;
     ensemble.wait_until_all_serving();
     assert_eq!(

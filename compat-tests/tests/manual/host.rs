@@ -24,9 +24,8 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn boot(network: &HostNamespace) -> Result<Self, SkipReason> {
         let dir = tempfile::tempdir().expect("create a temporary directory");
-        let mut command = Command::new(&network.enter[0]);
+        let mut command = network.command();
         command
-            .args(&network.enter[1..])
             .args(["unshare", "--mount", "--pid", "--kill-child"])
             .arg(driver_source_path("manual/boot.sh"))
             .arg(dir.path())

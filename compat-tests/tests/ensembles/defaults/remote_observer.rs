@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{EnsembleBuilder, ServerId, wait_for};
-use compat_tests::faults::network::VirtualNetwork;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
+use compat_tests::lab::Lab;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::synchronization::sync_methods_since_startup;
@@ -23,18 +23,17 @@ const REMOTE_LINK: LinkConditions = LinkConditions {
 
 pub(super) fn remote_observer_keeps_its_connections() -> Result<(), SkipReason> {
     super::requested_duration()?;
-    let network = VirtualNetwork::create(4)?;
-    let router = PacketRouter::start(&network, 1)?;
+    let lab = Lab::create(4, Routing::Hosts, 1)?;
     let mut ensemble = super::build_with_defaults(
         EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
             .with_observers(&[ServerKind::Oxkeeper])
-            .with_namespaces(network.host_namespaces()),
+            .with_namespaces(lab.hosts()),
     );
     ensemble.start_all()?;
     let leader = ensemble.wait_for_leader();
     fill_tree(ensemble.client_address(leader), 40);
     let filled = ensemble.wait_for_same_zxid();
-    router.set_conditions(&[OBSERVER], REMOTE_LINK);
+    lab.router.set_conditions(&[OBSERVER], REMOTE_LINK);
     let load = SteadyLoad::start(&ensemble.client_addresses()[..3], 500, 10);
     wait_for("the load", || {
         ensemble

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use compat_tests::cluster_command::{cluster, config_path, connect, plan, wait_for_run};
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, ServerId};
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
+use compat_tests::lab::Lab;
 use compat_tests::output::CommandOutput;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
@@ -20,31 +21,31 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(40);
 
 struct Members {
     ensemble: Ensemble,
-    router: PacketRouter,
     leader: ServerId,
     follower: ServerId,
+    lab: Lab,
 }
 
 impl Members {
     fn start() -> Result<Self, SkipReason> {
         let plan = plan(&[ServerKind::Oxkeeper; 3]).with_sample_timing();
         let plan = plan.with_config("4lw.commands.whitelist", "srvr");
-        let mut ensemble = plan.build_on_network()?;
-        let router = PacketRouter::start(ensemble.network(), 1)?;
+        let mut lab = Lab::create(3, Routing::Hosts, 1)?;
+        let mut ensemble = lab.build(plan);
         ensemble.start_all()?;
         let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
         Ok(Self {
             ensemble,
-            router,
             leader,
             follower,
+            lab,
         })
     }
 
     /// Writes through the leader until it logs a lag, for at most `limit`. Returns whether it has.
     fn write_until_reported(&self, link: LinkConditions, limit: Duration) -> bool {
         let mut client = connect(self.ensemble.client_address(self.leader));
-        self.router.set_conditions(&[self.follower], link);
+        self.lab.router.set_conditions(&[self.follower], link);
         let start = Instant::now();
         while start.elapsed() < limit {
             client.set_data("/", b"");
@@ -67,7 +68,7 @@ fn check_reported(link: LinkConditions) -> Result<(), SkipReason> {
     let members = Members::start()?;
     assert!(members.write_until_reported(link, 3 * ENSEMBLE_TIMEOUT));
     // The report outlasts its cause.
-    members.router.set_conditions(&[], link);
+    members.lab.router.set_conditions(&[], link);
     let (status, follower) = (members.run("status").stdout, members.follower);
     assert_contains(
         &status,

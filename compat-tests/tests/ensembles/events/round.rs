@@ -126,10 +126,7 @@ impl Round {
     }
 
     fn command_on(&self, host: usize) -> Command {
-        let words = &self.hosts[host - 1].enter;
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]);
-        command
+        self.hosts[host - 1].command()
     }
 
     /// Runs a cluster command through the follower.

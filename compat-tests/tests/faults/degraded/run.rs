@@ -7,10 +7,10 @@ use std::thread::{self, sleep};
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId, wait_for};
-use compat_tests::faults::network::VirtualNetwork;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::faults::tracer::require_strace;
 use compat_tests::hosts::PrivateHostsFile;
+use compat_tests::lab::Lab;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
@@ -33,29 +33,23 @@ const OUTAGE_DURATION: Duration = Duration::from_secs(15);
 
 const OBSERVER: ServerId = 4;
 
-/// The network on which the runs of one schedule take place.
+/// Runs one schedule repeatedly on the same hosts.
 pub(super) struct Runner {
     schedule: Schedule,
-    router: PacketRouter,
-    network: VirtualNetwork,
+    lab: Lab,
 }
 
 impl Runner {
     pub(super) fn create(schedule: Schedule) -> Result<Self, SkipReason> {
         require_strace()?;
-        let network = VirtualNetwork::create(4)?;
-        let router = PacketRouter::start(&network, schedule.seed)?;
-        Ok(Self {
-            schedule,
-            router,
-            network,
-        })
+        let lab = Lab::create(4, Routing::Hosts, schedule.seed)?;
+        Ok(Self { schedule, lab })
     }
 
     /// Runs the schedule on a new ensemble. The clients' random delays differ with `repeat`.
     pub(super) fn run(&self, repeat: u64, kind: ServerKind) -> Result<Outcome, SkipReason> {
         let home = tempfile::tempdir().expect("create a temporary directory");
-        let hosts = self.network.host_namespaces();
+        let hosts = self.lab.hosts();
         let names = PrivateHostsFile::create(home.path(), "")?;
         self.add_names(&names);
         let mut ensemble = self.configure(kind, home.path(), &hosts, &names);
@@ -137,9 +131,7 @@ impl Runner {
         };
         let mut builder = EnsembleBuilder::with_voters(&[kind, kind, third])
             .with_namespaces(hosts.to_vec())
-            .with_config("tickTime", "2000")
-            .with_config("initLimit", "10")
-            .with_config("syncLimit", "5")
+            .with_sample_timing()
             .with_property("sun.net.inetaddr.ttl", "1");
         if matches!(topology, Topology::Observer | Topology::ObserverMaster) {
             builder = builder.with_observers(&[kind]);
@@ -186,7 +178,7 @@ impl Runner {
     }
 
     fn add_names(&self, names: &PrivateHostsFile) {
-        for (sid, host) in (1..).zip(self.network.host_namespaces()) {
+        for (sid, host) in (1..).zip(self.lab.hosts()) {
             names.add_entry(&format!("{} member{sid}.test", host.host));
         }
     }
@@ -202,18 +194,14 @@ impl Runner {
             Target::All => ensemble.server_ids(),
         };
         let degrade = |target, conditions, duration| {
-            self.router.set_conditions(&members_of(target), conditions);
+            self.lab
+                .router
+                .set_conditions(&members_of(target), conditions);
             sleep(duration);
-            self.router.set_conditions(&[], conditions);
+            self.lab.router.set_conditions(&[], conditions);
         };
         match self.schedule.fault {
-            Fault::Blip(target, duration) => {
-                let outage = LinkConditions {
-                    loss: 1.0,
-                    ..LinkConditions::default()
-                };
-                degrade(target, outage, duration);
-            }
+            Fault::Blip(target, duration) => degrade(target, LinkConditions::OUTAGE, duration),
             Fault::BadLinks(target, conditions) => degrade(target, conditions, OUTAGE_DURATION),
             Fault::Pause(target, duration) => {
                 let members = members_of(target);

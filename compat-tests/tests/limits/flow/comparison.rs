@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use compat_tests::faults::router::Routing;
 use compat_tests::lab::{Deployment, Lab, Topology};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
@@ -87,7 +88,11 @@ impl Contender {
 }
 
 fn compare(workload: Workload, topology: Topology) -> Result<(), SkipReason> {
-    let mut lab = Lab::create(2 * topology.hosts(), MEMBER_ROUND_TRIP)?;
+    let mut lab = Lab::with_round_trip(
+        2 * topology.hosts(),
+        Routing::HostsAndClients,
+        MEMBER_ROUND_TRIP,
+    )?;
     let mut apache = Contender::start(&mut lab, ServerKind::reference(), workload, topology)?;
     let mut oxkeeper = Contender::start(&mut lab, ServerKind::Oxkeeper, workload, topology)?;
     for _ in 0..ROUNDS {

@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
+use compat_tests::faults::router::Routing;
 use compat_tests::lab::{Deployment, Lab, Topology};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, allow_connections, count_from_env, print_line};
@@ -112,7 +113,7 @@ fn figures() -> Result<(), SkipReason> {
     let round = Duration::from_millis(count_from_env("OX_FIGURE_ROUND_MS", 0) as u64);
     allow_connections(MANY_CLIENTS)?;
     let hosts = 4 * Topology::Ensemble.hosts();
-    let mut lab = Lab::create_with_local_clients(hosts, MEMBER_ROUND_TRIP)?;
+    let mut lab = Lab::with_round_trip(hosts, Routing::Hosts, MEMBER_ROUND_TRIP)?;
     let with_backlog = |setup: ServerSetup| setup.with_config("clientPortListenBacklog", "4096");
     let mut contenders = vec![Contender {
         name: "Oxkeeper",

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use compat_tests::lab::{Lab, Topology, link_with};
+use compat_tests::faults::router::{LinkConditions, Routing};
+use compat_tests::lab::{Lab, Topology};
 use compat_tests::programs::kazoo_command;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
@@ -33,9 +34,10 @@ fn run_patterns(
     round_trip: Duration,
 ) -> Result<(), SkipReason> {
     let mut driver = kazoo_command(DRIVER_TIMEOUT, "../flow/large_pipelines.py")?;
-    let mut lab = Lab::create(topology.hosts(), Duration::ZERO)?;
+    let mut lab = Lab::create(topology.hosts(), Routing::HostsAndClients, 0)?;
     let deployment = lab.deploy(ServerKind::under_test(), topology)?;
-    lab.router.set_client_conditions(link_with(round_trip));
+    lab.router
+        .set_client_conditions(LinkConditions::with_round_trip(round_trip));
     driver.args([&deployment.server().connect_string(), patterns]);
     let status = driver.status().expect("run the driver");
     print_line(format!("   {}", deployment.measure_conditions()));

@@ -3,16 +3,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace, ServerId};
-use compat_tests::faults::network::VirtualNetwork;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::faults::slow_sync::SlowSync;
-use compat_tests::lab::link_with;
+use compat_tests::lab::Lab;
 use compat_tests::mntr::parse_mntr;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, ServerSetup};
@@ -90,11 +88,8 @@ struct Site {
 }
 
 impl Site {
-    fn start(kinds: [ServerKind; 3], hosts: &[HostNamespace]) -> Result<Self, SkipReason> {
-        let mut ensemble = EnsembleBuilder::with_voters(&kinds)
-            .with_sample_timing()
-            .with_namespaces(hosts.to_vec())
-            .build();
+    fn start(kinds: [ServerKind; 3], lab: &mut Lab) -> Result<Self, SkipReason> {
+        let mut ensemble = lab.build(EnsembleBuilder::with_voters(&kinds).with_sample_timing());
         let mut disks = Vec::new();
         for sid in ensemble.server_ids() {
             let disk = SlowSync::new(ensemble.home_dir(sid))?;
@@ -164,15 +159,14 @@ fn ensemble_stays_intact(
     member: ServerId,
     bottleneck: Bottleneck,
 ) -> Result<(), SkipReason> {
-    let network = VirtualNetwork::create(3)?;
-    let router = PacketRouter::start(&network, 0)?;
+    let mut lab = Lab::create(3, Routing::Hosts, 0)?;
     let link = LinkConditions {
         megabits: matches!(bottleneck, Bottleneck::Links).then_some(10),
-        ..link_with(ROUND_TRIP)
+        ..LinkConditions::with_round_trip(ROUND_TRIP)
     };
-    router.set_conditions(&[1, 2, 3], link);
+    lab.router.set_all_conditions(link);
     let kinds = [ServerKind::under_test(), ServerKind::under_test(), leader];
-    let Site { ensemble, disks } = Site::start(kinds, &network.host_namespaces())?;
+    let Site { ensemble, disks } = Site::start(kinds, &mut lab)?;
     let slow_disks = match bottleneck {
         Bottleneck::Links => &[],
         Bottleneck::Disks => &disks[..],
@@ -193,16 +187,15 @@ fn ensemble_stays_intact(
 
 /// The links carry 25 MB within `syncLimit`, just after they have proved fast enough for 32 MiB.
 fn links_slow_down(member: ServerId) -> Result<(), SkipReason> {
-    let network = VirtualNetwork::create(3)?;
-    let router = PacketRouter::start_low_overhead(&network, 0)?;
-    let link = link_with(ROUND_TRIP);
-    router.set_conditions(&[1, 2, 3], link);
-    let site = Site::start([ServerKind::under_test(); 3], &network.host_namespaces())?;
+    let mut lab = Lab::with_round_trip(3, Routing::LowOverhead, ROUND_TRIP)?;
+    let link = LinkConditions::with_round_trip(ROUND_TRIP);
+    let site = Site::start([ServerKind::under_test(); 3], &mut lab)?;
     let burst = burst(1, 45, 900_000);
     let clients = burst.connect(site.ensemble.client_address(member));
     let mut clients = clients.expect("connect");
     for megabits in [None, None, Some(20)] {
-        router.set_conditions(&[1, 2, 3], LinkConditions { megabits, ..link });
+        lab.router
+            .set_all_conditions(LinkConditions { megabits, ..link });
         let took = burst.run(&mut clients).expect("no client is disconnected");
         print_line(format!("{megabits:?} Mbit/s: {took:.1?}"));
     }
@@ -238,15 +231,12 @@ pub(super) fn slow_disk_gets_at_most_2_mib_per_sync() -> Result<(), SkipReason> 
 
 /// Prints the time of each burst on both servers, for `make bench-network`.
 fn figures() -> Result<(), SkipReason> {
-    let network = VirtualNetwork::create(6)?;
-    let router = PacketRouter::start_low_overhead(&network, 0)?;
-    router.set_conditions(&[1, 2, 3, 4, 5, 6], link_with(ROUND_TRIP));
-    let hosts = network.host_namespaces();
-    hosts.iter().for_each(tune_tcp_for_long_links);
+    let mut lab = Lab::with_round_trip(6, Routing::LowOverhead, ROUND_TRIP)?;
+    lab.hosts().iter().for_each(tune_tcp_for_long_links);
     let kinds = [ServerKind::under_test(), ServerKind::reference()];
     let sites = [
-        Site::start([kinds[0]; 3], &hosts[..3])?,
-        Site::start([kinds[1]; 3], &hosts[3..])?,
+        Site::start([kinds[0]; 3], &mut lab)?,
+        Site::start([kinds[1]; 3], &mut lab)?,
     ];
     for (place, member) in [("Leader", LEADER), ("Follower", FOLLOWER)] {
         let addresses = sites.each_ref();
@@ -280,8 +270,7 @@ fn figures() -> Result<(), SkipReason> {
 fn tune_tcp_for_long_links(host: &HostNamespace) {
     let script = "cd /proc/sys/net/ipv4 && echo 0 >tcp_slow_start_after_idle \
         && echo 4096 33554432 67108864 | tee tcp_wmem >tcp_rmem";
-    let mut command = Command::new(&host.enter[0]);
-    assert_succeeds(command.args(&host.enter[1..]).args(["sh", "-c", script]));
+    assert_succeeds(host.command().args(["sh", "-c", script]));
 }
 
 fn compare(place: &str, addresses: [SocketAddr; 2]) {

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use compat_tests::faults::cgroup::MemoryCgroup;
-use compat_tests::faults::router::LinkConditions;
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::lab::{LONG_SESSION_MS, Lab};
 use compat_tests::mntr::fetch_metric;
 use compat_tests::programs::expect_success;
@@ -48,7 +48,7 @@ pub(super) fn shared_link_in_512_mib_with_a_full_tree() -> Result<(), SkipReason
 fn run_loads(tree_share: f64) -> Result<(), SkipReason> {
     allow_connections(READERS + UPLOADERS)?;
     let cgroup = MemoryCgroup::new(MEMORY_MIB)?;
-    let mut lab = Lab::create(1, Duration::ZERO)?;
+    let mut lab = Lab::create(1, Routing::HostsAndClients, 0)?;
     let deployment = lab.deploy_standalone(ServerKind::Oxkeeper, |setup| cgroup.confine(setup))?;
     let server = deployment.server();
     let downloads = fill_tree(server, tree_share);

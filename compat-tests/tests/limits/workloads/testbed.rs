@@ -6,16 +6,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, HostNamespace};
 use compat_tests::faults::disk::Tmpfs;
-use compat_tests::faults::network::VirtualNetwork;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::Lab;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind};
 use compat_tests::suite::{SkipReason, allow_connections};
@@ -46,7 +45,7 @@ pub(super) struct Testbed<'a> {
     _certificates: TestCertificates,
     _disk: Tmpfs,
     _dir: TempDir,
-    _network: VirtualNetwork,
+    _lab: Lab,
 }
 
 impl<'a> Testbed<'a> {
@@ -54,12 +53,12 @@ impl<'a> Testbed<'a> {
     pub(super) fn start(plan: &'a Plan) -> Result<Self, SkipReason> {
         allow_connections(2 * plan.groups.iter().map(|group| group.clients).sum::<usize>())?;
         let members = plan.voters + plan.observers;
-        let network = VirtualNetwork::create(u8::try_from(2 * members).expect("few members"))?;
-        let router = PacketRouter::start_low_overhead(&network, 0)?;
-        let ids = Vec::from_iter(1..=2 * members);
-        router.set_conditions(&ids, conditions(plan.member_link));
-        router.set_client_conditions(conditions(plan.client_link));
-        let hosts = network.host_namespaces();
+        let host_count = u8::try_from(2 * members).expect("few members");
+        let lab = Lab::create(host_count, Routing::LowOverhead, 0)?;
+        lab.router.set_all_conditions(conditions(plan.member_link));
+        lab.router
+            .set_client_conditions(conditions(plan.client_link));
+        let hosts = lab.hosts();
         if let Some(bytes) = plan.server_buffer_bytes {
             for host in &hosts {
                 fix_socket_buffers(host, bytes);
@@ -82,7 +81,7 @@ impl<'a> Testbed<'a> {
             _certificates: certificates,
             _disk: disk,
             _dir: dir,
-            _network: network,
+            _lab: lab,
         })
     }
 
@@ -139,8 +138,7 @@ fn fix_socket_buffers(host: &HostNamespace, bytes: usize) {
     let script = format!(
         "cd /proc/sys/net/ipv4 && echo 4096 {bytes} {bytes} >tcp_wmem && echo 4096 {bytes} {bytes} >tcp_rmem"
     );
-    let mut command = Command::new(&host.enter[0]);
-    assert_succeeds(command.args(&host.enter[1..]).args(["sh", "-c", &script]));
+    assert_succeeds(host.command().args(["sh", "-c", &script]));
 }
 
 /// The servers of one implementation.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::faults::mock_cgroup::MockCgroup;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
+use compat_tests::lab::Lab;
 use compat_tests::output::Capture as _;
 use compat_tests::programs::{expect_exit, run_oxkeeper};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
@@ -68,18 +69,18 @@ pub(in crate::disks::restore) fn undo_warns_of_an_applications_values() -> Resul
 pub(in crate::disks::restore) fn undo_works_through_a_lagging_follower() -> Result<(), SkipReason> {
     // A local session is opened without a transaction, so only the sync waits for the leader.
     for has_local_sessions in ["false", "true"] {
-        let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        let mut lab = Lab::create(3, Routing::Hosts, 1)?;
+        let plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
             .with_sample_timing()
-            .with_config("localSessionsEnabled", has_local_sessions)
-            .build_on_network()?;
-        let router = PacketRouter::start(ensemble.network(), 1)?;
+            .with_config("localSessionsEnabled", has_local_sessions);
+        let mut ensemble = lab.build(plan);
         ensemble.start_all()?;
         let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
         let link = LinkConditions {
             delay: Duration::from_millis(200),
             ..LinkConditions::default()
         };
-        router.set_conditions(&[follower], link);
+        lab.router.set_conditions(&[follower], link);
         let config = |sid| ensemble.home_dir(sid).join("zoo.cfg").display().to_string();
         let (sources, into) = ([config(leader), config(follower)], config(follower));
         let [mut app, mut writer] =

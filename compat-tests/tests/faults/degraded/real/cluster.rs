@@ -1,14 +1,14 @@
 //! An ensemble on its own network, and the injection of each situation's fault.
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::faults::require_root_and_commands;
-use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::router::{LinkConditions, Routing};
 use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::lab::Lab;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
@@ -23,27 +23,20 @@ pub(super) const EVENTS: &str = "/events";
 
 const BURST_WRITERS: usize = 10;
 
-const OUTAGE: LinkConditions = LinkConditions {
-    delay: Duration::ZERO,
-    loss: 1.0,
-    megabits: None,
-};
-
 pub(super) struct Cluster {
-    router: PacketRouter,
     ensemble: Ensemble,
     /// The running members, indexed by [`Role`].
     members: Vec<ServerId>,
+    lab: Lab,
 }
 
 impl Cluster {
     /// Starts three members with the timing of `zoo_sample.cfg`.
     pub(super) fn start(kind: ServerKind, voters: u8) -> Result<Self, SkipReason> {
         require_root_and_commands(&["cc", "ss"])?;
-        let mut ensemble = EnsembleBuilder::with_voters(&vec![kind; voters.into()])
-            .with_sample_timing()
-            .build_on_network()?;
-        let router = PacketRouter::start(ensemble.network(), 0)?;
+        let mut lab = Lab::create(voters, Routing::Hosts, 0)?;
+        let plan = EnsembleBuilder::with_voters(&vec![kind; voters.into()]).with_sample_timing();
+        let mut ensemble = lab.build(plan);
         for sid in [3, 2, 1] {
             let sync = SlowSync::new(ensemble.home_dir(sid))?;
             ensemble.update_setup(sid, |setup| {
@@ -56,7 +49,7 @@ impl Cluster {
         Ok(Self {
             ensemble,
             members,
-            router,
+            lab,
         })
     }
 
@@ -123,13 +116,13 @@ impl Cluster {
             }
             Situation::FollowerPauseInBareQuorum(seconds) => self.pause(Follower, secs(seconds)),
             Situation::Cut(role, seconds) => {
-                self.set_links(role, OUTAGE);
+                self.set_links(role, LinkConditions::OUTAGE);
                 sleep(secs(seconds));
                 self.set_links(role, LinkConditions::default());
             }
             Situation::LeaderHostDies => {
                 self.ensemble.pause(self.member(Leader));
-                self.set_links(Leader, OUTAGE);
+                self.set_links(Leader, LinkConditions::OUTAGE);
                 self.run_on_host(Leader, "ip address flush dev eth0");
                 self.ensemble.kill(self.member(Leader));
             }
@@ -169,7 +162,9 @@ impl Cluster {
     }
 
     fn set_links(&self, role: Role, conditions: LinkConditions) {
-        self.router.set_conditions(&[self.member(role)], conditions);
+        self.lab
+            .router
+            .set_conditions(&[self.member(role)], conditions);
     }
 
     fn pause(&self, role: Role, duration: Duration) {
@@ -218,11 +213,7 @@ impl Cluster {
     }
 
     fn run_on_host(&self, role: Role, command: &str) -> String {
-        let enter = &self.ensemble.network().host_namespaces()[self.member(role) - 1].enter;
-        assert_succeeds(
-            Command::new(&enter[0])
-                .args(&enter[1..])
-                .args(command.split(' ')),
-        )
+        let host = &self.lab.hosts()[self.member(role) - 1];
+        assert_succeeds(host.command().args(command.split(' ')))
     }
 }
