@@ -20,8 +20,7 @@ pub fn admin_server_setup(kind: ServerKind, work_dir: &Path, port: &ReservedPort
 /// Returns a setup with the default access to `snapshot` and `restore`, and no rate limit.
 pub fn default_access_setup(kind: ServerKind, work_dir: &Path, port: &ReservedPort) -> ServerSetup {
     ServerSetup::new(kind, work_dir)
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(port)
         .with_config("admin.rateLimiterIntervalInMS", "0")
 }
 

@@ -27,8 +27,7 @@ pub fn reference_class_path() -> Result<String, SkipReason> {
 /// Returns the class path of an Apache ZooKeeper release. Requires `java` in PATH.
 pub fn server_jars(version: ApacheVersion) -> Result<String, SkipReason> {
     require_command("java")?;
-    let jars = cache_dir().join(format!("jars-{version}"));
-    require_complete_download(&jars, "fetch.sh, which needs Maven")?;
+    let jars = download_dir(&format!("jars-{version}"), "fetch.sh, which needs Maven")?;
     Ok(format!("{}/*", jars.display()))
 }
 
@@ -41,8 +40,7 @@ pub fn client_jars(name: &str) -> Result<String, SkipReason> {
 
 /// Returns the extra class path that Apache's AdminServer needs.
 pub fn admin_server_jars() -> Result<String, SkipReason> {
-    let jars = cache_dir().join("jars-admin");
-    require_complete_download(&jars, "fetch.sh, which needs Maven")?;
+    let jars = download_dir("jars-admin", "fetch.sh, which needs Maven")?;
     Ok(format!("{}/*", jars.display()))
 }
 
@@ -50,29 +48,25 @@ pub fn admin_server_jars() -> Result<String, SkipReason> {
 /// PATH.
 pub fn app_jars(name: &str) -> Result<String, SkipReason> {
     require_command("java")?;
-    let jars = cache_dir().join(format!("jars-{name}"));
-    require_complete_download(&jars, "fetch.sh kerberos")?;
+    let jars = download_dir(&format!("jars-{name}"), "fetch.sh kerberos")?;
     Ok(format!("{}/*", jars.display()))
 }
 
 /// Returns the directory of a client library that only the full client compatibility matrix uses.
 pub fn client_dir(name: &str) -> Result<PathBuf, SkipReason> {
-    let dir = cache_dir().join("clients").join(name);
-    require_complete_download(&dir, "fetch.sh matrix")?;
-    Ok(dir)
+    download_dir(&format!("clients/{name}"), "fetch.sh matrix")
 }
 
 /// Returns the directory of a client library's test suite.
 pub fn client_suite_dir(name: &str) -> Result<PathBuf, SkipReason> {
-    let dir = cache_dir().join("peers").join(name);
-    require_complete_download(&dir, "fetch.sh peers")?;
-    Ok(dir)
+    download_dir(&format!("peers/{name}"), "fetch.sh peers")
 }
 
-/// Returns an error that skips the test unless `dir` was downloaded completely.
-fn require_complete_download(dir: &Path, script: &str) -> Result<(), SkipReason> {
+/// Returns a directory in the cache, or skips the test unless `script` has downloaded it completely.
+pub fn download_dir(name: &str, script: &str) -> Result<PathBuf, SkipReason> {
+    let dir = cache_dir().join(name);
     if dir.join(".stamp").exists() {
-        return Ok(());
+        return Ok(dir);
     }
     Err(SkipReason(format!(
         "{} is missing or incomplete: run compat-tests/{script}",
@@ -134,34 +128,25 @@ pub fn chromium_paths() -> Result<(PathBuf, PathBuf), SkipReason> {
 /// browser.
 pub fn console_tools_dir() -> Result<PathBuf, SkipReason> {
     require_command("node")?;
-    let dir = cache_dir().join("console");
-    require_complete_download(&dir, "fetch.sh")?;
+    let dir = download_dir("console", "fetch.sh")?;
     Ok(dir.join("node_modules"))
 }
 
 fn unpacked_packages_dir(packages: &str) -> Result<PathBuf, SkipReason> {
-    let packages = cache_dir().join(packages);
-    require_complete_download(&packages, "fetch.sh")?;
+    let packages = download_dir(packages, "fetch.sh")?;
     Ok(packages.join("root"))
 }
 
 /// Returns the program that runs Telegraf's zookeeper input once.
 pub fn telegraf_path() -> Result<PathBuf, SkipReason> {
-    let dir = cache_dir().join("telegraf");
-    require_complete_download(&dir, "fetch.sh collectors")?;
+    let dir = download_dir("telegraf", "fetch.sh collectors")?;
     Ok(dir.join("gather"))
 }
 
 /// Returns the directory of the C client built with TLS and SASL. It contains `lib`, `include`, and
 /// the client's dependencies under `root`.
 pub fn secure_c_client_dir() -> Result<PathBuf, SkipReason> {
-    let dir = cache_dir().join("c-secure");
-    if dir.join(".stamp").exists() {
-        return Ok(dir);
-    }
-    Err(SkipReason(
-        "the C client with TLS and SASL is not in the cache: run compat-tests/fetch.sh".into(),
-    ))
+    download_dir("c-secure", "fetch.sh")
 }
 
 /// Returns an error that skips the test if the command cannot be run.

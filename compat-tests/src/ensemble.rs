@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
+use std::str::FromStr;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -26,6 +27,7 @@ pub use plan::{ClientPorts, EnsembleBuilder, HostNamespace};
 pub use state::{ConvergedEnsembleState, MemberState};
 
 use crate::faults::network::VirtualNetwork;
+use crate::mntr::parse_mntr_metric;
 use crate::output::Capture as _;
 use crate::ports::MemberPorts;
 use crate::server::{Server, ServerKind, ServerSetup, StartupFailure};
@@ -406,6 +408,12 @@ impl Ensemble {
             return String::new();
         }
         server.probe_four_letter_word(word).unwrap_or_default()
+    }
+
+    /// Returns a metric of a member, or `None` if it does not report it. `name` omits the prefix `zk_`.
+    #[track_caller]
+    pub fn metric<T: FromStr>(&self, sid: ServerId, name: &str) -> Option<T> {
+        parse_mntr_metric(&self.send_four_letter_word(sid, "mntr"), name)
     }
 
     /// Returns the role that a member reports, or `None` if it is not serving or is read-only.

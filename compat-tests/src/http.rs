@@ -115,7 +115,7 @@ pub fn run_curl(arguments: &[&str]) -> Option<HttpResponse> {
         .next()?
         .to_ascii_lowercase();
     let status = head.split(' ').nth(1)?.trim().parse().ok()?;
-    output.status.success().then(|| HttpResponse {
+    output.status.success().then_some(HttpResponse {
         status,
         head,
         body: output.stdout,

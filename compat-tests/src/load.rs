@@ -186,6 +186,19 @@ impl SubtreeContents {
     }
 }
 
+/// Returns the number of acknowledged writes of all writers.
+pub fn count_acknowledged(written: &[WriterProgress]) -> usize {
+    written.iter().map(WriterProgress::acknowledged_count).sum()
+}
+
+/// Asserts that a server has the acknowledged writes of all writers.
+#[track_caller]
+pub fn assert_all_writes_present(client: &mut Client, written: &[WriterProgress]) {
+    for writer in written {
+        writer.assert_writes_present(client);
+    }
+}
+
 impl WriterProgress {
     fn new(subtree: String) -> Self {
         Self {

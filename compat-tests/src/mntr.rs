@@ -1,6 +1,7 @@
 //! Reads metrics from the four-letter word `mntr`.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use crate::server::Server;
 
@@ -13,7 +14,7 @@ pub fn parse_mntr(text: &str) -> BTreeMap<&str, usize> {
 }
 
 /// Returns a metric in a response to `mntr`. `name` omits the prefix `zk_`.
-pub fn parse_mntr_metric(mntr: &str, name: &str) -> Option<f64> {
+pub fn parse_mntr_metric<T: FromStr>(mntr: &str, name: &str) -> Option<T> {
     let mut lines = mntr.lines().filter_map(|line| line.split_once('\t'));
     let (_, value) = lines.find(|(key, _)| key.strip_prefix("zk_") == Some(name))?;
     value.parse().ok()

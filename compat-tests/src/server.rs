@@ -173,6 +173,13 @@ impl ServerSetup {
         self
     }
 
+    /// Enables the AdminServer on this port.
+    #[must_use]
+    pub fn with_admin_port(self, port: &ReservedPort) -> Self {
+        self.with_config("admin.enableServer", "true")
+            .with_config("admin.serverPort", &port.number().to_string())
+    }
+
     /// Sets the client address, which defaults to loopback.
     #[must_use]
     pub fn with_host(mut self, host: Ipv4Addr) -> Self {

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use compat_tests::load::{WriteLoad, WriterProgress};
+use compat_tests::load::{
+    WriteLoad, WriterProgress, assert_all_writes_present, count_acknowledged,
+};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 use compat_tests::test_cases;
@@ -45,7 +47,7 @@ fn no_acknowledged_write_is_lost() -> Result<(), SkipReason> {
     }
     assert_no_writes_lost(&server, &all);
     server.kill();
-    let acknowledged: usize = all.iter().map(WriterProgress::acknowledged_count).sum();
+    let acknowledged: usize = count_acknowledged(&all);
     print_line(format!(
         "   {rounds} kills, {acknowledged} acknowledged writes, none lost"
     ));
@@ -66,8 +68,6 @@ fn assert_no_writes_lost(server: &Server, written: &[WriterProgress]) {
         "the last zxid is below {seen:#x}, which a client has seen"
     );
     let mut client = Client::connect(server.address());
-    for written in written {
-        written.assert_writes_present(&mut client);
-    }
+    assert_all_writes_present(&mut client, written);
     client.close();
 }

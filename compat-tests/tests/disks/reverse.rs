@@ -14,7 +14,7 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ensemble::wait_for;
-use compat_tests::load::WriteLoad;
+use compat_tests::load::{WriteLoad, assert_all_writes_present};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::state::{logged_digest, read_session_dump};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
@@ -89,9 +89,7 @@ fn check_data_dir_round_trip(compression: &str, stop_mode: StopMode) -> Result<(
     let ours = read_server_state(&ours_only);
     if let Some(written) = before {
         let mut client = Client::connect(ours_only.address());
-        written
-            .iter()
-            .for_each(|written| written.assert_writes_present(&mut client));
+        assert_all_writes_present(&mut client, &written);
         client.close();
     }
     ours_only.kill();

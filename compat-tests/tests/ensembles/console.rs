@@ -123,8 +123,7 @@ fn start(access: &str) -> Result<(tempfile::TempDir, Server, ReservedPort), Skip
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("admin.console", access)
         .with_config("admin.consolePublicDetails", "true")
         .with_config("DigestAuthenticationProvider.superDigest", SUPER_DIGEST)
@@ -414,8 +413,7 @@ fn history_of_deleted_znodes_needs_a_known_acl() -> Result<(), SkipReason> {
     // The next start begins a new log, which does not have the ACL of /purged.
     server.terminate();
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("admin.rateLimiterIntervalInMS", "0")
         .with_config("admin.snapshot.enabled", "true");
     let server = setup.start()?;
@@ -491,8 +489,7 @@ fn slow_and_oversized_bodies_are_refused() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("admin.console", "write")
         .with_config("admin.idleTimeout", "1000")
         .with_config("admin.restore.enabled", "true")

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::{
     ClientPorts, Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for,
 };
-use compat_tests::load::{WriteLoad, WriterProgress};
+use compat_tests::load::{
+    WriteLoad, WriterProgress, assert_all_writes_present, count_acknowledged,
+};
 use compat_tests::server::ServerKind;
 use compat_tests::service;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
@@ -222,7 +224,7 @@ fn check_leader_failover(voters: usize) -> Result<(), SkipReason> {
     ensemble.assert_members_consistent();
     check_writes_on_member(&ensemble, ensemble.wait_for_leader(), &all);
     times.sort();
-    let acknowledged: usize = all.iter().map(WriterProgress::acknowledged_count).sum();
+    let acknowledged: usize = count_acknowledged(&all);
     print_line(format!(
         "   {rounds} leaders killed, {acknowledged} acknowledged writes, none lost; \
          failover time: median {:.3} s, max {:.3} s",
@@ -272,8 +274,6 @@ fn check_writes_on_all_members(ensemble: &Ensemble, written: &[WriterProgress]) 
 fn check_writes_on_member(ensemble: &Ensemble, sid: ServerId, written: &[WriterProgress]) {
     let mut client = Client::connect(ensemble.client_address(sid));
     client.sync("/");
-    for written in written {
-        written.assert_writes_present(&mut client);
-    }
+    assert_all_writes_present(&mut client, written);
     client.close();
 }

@@ -117,7 +117,7 @@ fn four_letter_words_report_the_role() -> Result<(), SkipReason> {
         assert_eq!(ensemble.send_four_letter_word(sid, "isro"), "rw");
         assert_eq!(ensemble.send_four_letter_word(sid, "ruok"), "imok");
 
-        let value = |key: &str| mntr_value(&ensemble, sid, key);
+        let value = |key: &str| ensemble.metric::<String>(sid, key);
         assert_eq!(value("server_state").as_deref(), Some(state));
         assert_eq!(value("peer_state").as_deref(), Some(peer_state));
         assert_eq!(value("quorum_size").as_deref(), Some("3"));
@@ -176,14 +176,6 @@ fn four_letter_words_report_the_role() -> Result<(), SkipReason> {
         );
     }
     Ok(())
-}
-
-/// Returns the value of a key in `mntr`.
-fn mntr_value(ensemble: &Ensemble, sid: ServerId, key: &str) -> Option<String> {
-    let text = ensemble.send_four_letter_word(sid, "mntr");
-    let begin = format!("zk_{key}\t");
-    let value = text.lines().find_map(|line| line.strip_prefix(&begin))?;
-    Some(value.to_owned())
 }
 
 /// Checks that Oxkeeper's per-operation counters match those of the Apache ZooKeeper release that
@@ -360,7 +352,7 @@ fn disconnect_during_election_creates_no_session() -> Result<(), SkipReason> {
     ensemble.wait_until_all_serving();
     // This waits for everything that was in progress.
     Client::connect(ensemble.client_address(1)).close();
-    let sessions = mntr_value(&ensemble, 1, "global_sessions");
+    let sessions = ensemble.metric::<String>(1, "global_sessions");
     assert_eq!(sessions.as_deref(), Some("0"));
     Ok(())
 }
@@ -398,10 +390,10 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
             .ends_with("\npeerType=0\n")
     );
     assert_eq!(
-        mntr_value(&ensemble, 1, "server_state").as_deref(),
+        ensemble.metric::<String>(1, "server_state").as_deref(),
         Some("read-only")
     );
-    assert_eq!(mntr_value(&ensemble, 1, "peer_state"), None);
+    assert_eq!(ensemble.metric::<String>(1, "peer_state"), None);
 
     let address = ensemble.client_address(1);
     check_connection_is_closed(address, &new_session_request(30_000));
@@ -497,7 +489,7 @@ fn check_local_sessions(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
     let plan = plan.clone().with_config("localSessionsEnabled", "true");
     let ensemble = plan.start()?;
     for sid in ensemble.server_ids() {
-        let before = mntr_value(&ensemble, sid, "global_sessions");
+        let before = ensemble.metric::<String>(sid, "global_sessions");
         let zxid = ensemble.last_zxid(sid);
         let mut client = Client::connect(ensemble.client_address(sid));
         assert_eq!(
@@ -506,7 +498,7 @@ fn check_local_sessions(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
             "a local session consumed a zxid"
         );
         wait_for_local_sessions(&ensemble, sid, "1");
-        assert_eq!(mntr_value(&ensemble, sid, "global_sessions"), before);
+        assert_eq!(ensemble.metric::<String>(sid, "global_sessions"), before);
         let dump = ensemble.send_four_letter_word(sid, "dump");
         let first = dump.lines().nth(1).expect("a line of sessions");
         // The first number counts expiry buckets. A touch in the next tick leaves an empty one.
@@ -545,7 +537,11 @@ fn check_local_sessions(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
 fn wait_for_local_sessions(ensemble: &Ensemble, sid: ServerId, expected: &str) {
     wait_for(
         &format!("{expected} local sessions on server {sid}"),
-        || mntr_value(ensemble, sid, "local_sessions").filter(|value| value == expected),
+        || {
+            ensemble
+                .metric::<String>(sid, "local_sessions")
+                .filter(|value| value == expected)
+        },
     );
 }
 

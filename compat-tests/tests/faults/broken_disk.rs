@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use compat_tests::faults::disk::{Ext4Image, Tmpfs};
 use compat_tests::faults::seeded_rng;
-use compat_tests::load::{WriteLoad, WriterProgress};
+use compat_tests::load::{WriteLoad, assert_all_writes_present, count_acknowledged};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::Client;
@@ -47,10 +47,7 @@ pub(crate) fn write_back_errors() -> Result<(), SkipReason> {
         assert!(!log.contains("panicked"), "{log}");
         exits.record_exit(status);
         let written = load.join_writers();
-        acknowledged += written
-            .iter()
-            .map(WriterProgress::acknowledged_count)
-            .sum::<usize>();
+        acknowledged += count_acknowledged(&written);
 
         memory.set_limits(REPAIRED_DISK_SIZE);
         drop(limit);
@@ -58,9 +55,7 @@ pub(crate) fn write_back_errors() -> Result<(), SkipReason> {
         disk.mount();
         let server = setup.start()?;
         let mut client = Client::connect(server.address());
-        written
-            .iter()
-            .for_each(|written| written.assert_writes_present(&mut client));
+        assert_all_writes_present(&mut client, &written);
         client.create("/writable-again", b"", 0);
         client.close();
         server.kill();

@@ -97,7 +97,7 @@ impl FloodState {
     fn write_until_disconnected(&self, mut client: Client) {
         self.connections.fetch_add(1, Ordering::Relaxed);
         let (write, mut in_flight, mut was_saturated) =
-            (set_data_body(FLOOD_PATH, &vec![0; 1], -1), 0, false);
+            (set_data_body(FLOOD_PATH, &[0], -1), 0, false);
         // A burst delays responses, and must not trigger the next burst.
         let (mut answered, mut is_recovering) = (Instant::now(), false);
         while !self.is_stopped.load(Ordering::Relaxed) {

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::wait_for;
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::faults::seeded_rng;
-use compat_tests::load::{WriteLoad, WriterProgress};
+use compat_tests::load::{
+    WriteLoad, WriterProgress, assert_all_writes_present, count_acknowledged,
+};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::txnlog;
@@ -73,16 +75,11 @@ pub(crate) fn full_disk_standalone() -> Result<(), SkipReason> {
                 exits.record_exit(status.expect("just checked"));
             }
         }
-        acknowledged += written
-            .iter()
-            .map(WriterProgress::acknowledged_count)
-            .sum::<usize>();
+        acknowledged += count_acknowledged(&written);
         disk.set_limits(LARGE_DISK_MOUNT_OPTIONS);
         let server = setup.start()?;
         let mut client = Client::connect(server.address());
-        written
-            .iter()
-            .for_each(|written| written.assert_writes_present(&mut client));
+        assert_all_writes_present(&mut client, &written);
         client.create("/writable-again", b"", 0);
         client.close();
         server.kill();
@@ -129,14 +126,7 @@ pub(crate) fn full_disk_ensemble() -> Result<(), SkipReason> {
             remove_intermediate_snapshots(&loaded.ensemble.data_dir(sid));
         }
         let leader = loaded.ensemble.wait_for_leader();
-        let sid = match round % 2 {
-            0 => leader,
-            _ => *loaded
-                .ensemble
-                .learner_ids()
-                .choose(&mut random)
-                .expect("followers"),
-        };
+        let sid = loaded.choose_member(round, leader, &mut random);
         disks[sid - 1].limit_free_space(random.random_range(0..400_000));
         // A failed snapshot or a trimmed log can free more space than a slow workload fills.
         let deadline = Instant::now() + Duration::from_secs(5);

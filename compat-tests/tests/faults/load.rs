@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::history::{RecordedWorkload, WorkloadHistory};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 
 use crate::faults::flood::{FLOOD_TIMEOUT_MS, WriteFlood};
 
@@ -98,6 +100,20 @@ impl EnsembleUnderLoad {
         wait_for("acknowledged writes", || {
             (expected <= self.recording.acknowledged_count()).then_some(())
         });
+    }
+
+    /// Returns the target of a round's fault: the leader in an even round, and otherwise a follower.
+    pub(crate) fn choose_member(
+        &self,
+        round: usize,
+        leader: ServerId,
+        random: &mut StdRng,
+    ) -> ServerId {
+        if round.is_multiple_of(2) {
+            return leader;
+        }
+        let followers = self.ensemble.learner_ids();
+        *followers.choose(random).expect("followers")
     }
 
     /// Returns the number of writes acknowledged so far.

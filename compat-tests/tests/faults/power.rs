@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use compat_tests::faults::disk::{Ext4Image, Tmpfs, simulate_power_failure};
 use compat_tests::faults::seeded_rng;
-use compat_tests::load::{WriteLoad, WriterProgress};
+use compat_tests::load::{WriteLoad, WriterProgress, assert_all_writes_present};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::Client;
@@ -211,9 +211,7 @@ fn power_cycle_members(loaded: &mut EnsembleUnderLoad, disks: &mut [Ext4Image], 
 #[track_caller]
 fn check_writes_survived(address: std::net::SocketAddr, written: &[WriterProgress]) {
     let mut client = Client::connect(address);
-    written
-        .iter()
-        .for_each(|written| written.assert_writes_present(&mut client));
+    assert_all_writes_present(&mut client, written);
     client.close();
 }
 

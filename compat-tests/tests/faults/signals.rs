@@ -67,14 +67,7 @@ pub(crate) fn pause_random_members(load: Load) -> Result<(), SkipReason> {
     for round in 0..rounds {
         loaded.run_writes(20);
         let leader = loaded.ensemble.wait_for_leader();
-        let sid = match round % 2 {
-            0 => leader,
-            _ => *loaded
-                .ensemble
-                .learner_ids()
-                .choose(&mut random)
-                .expect("followers"),
-        };
+        let sid = loaded.choose_member(round, leader, &mut random);
         // Each duration is used for the leader and for a follower.
         let length = [LONG_PAUSE, MEDIUM_PAUSE, SHORT_PAUSE][round % 3];
         let mut client = Client::connect(loaded.ensemble.client_address(sid));

@@ -13,7 +13,6 @@ use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 use rand::RngExt;
-use rand::seq::IndexedRandom;
 
 use crate::faults::load::{EnsembleUnderLoad, Load, three_voter_ensemble_builder};
 
@@ -117,14 +116,7 @@ pub(crate) fn slow_down_member_disk(load: Load) -> Result<(), SkipReason> {
     for round in 0..rounds {
         loaded.run_writes(20);
         let leader = loaded.ensemble.wait_for_leader();
-        let sid = match round % 2 {
-            0 => leader,
-            _ => *loaded
-                .ensemble
-                .learner_ids()
-                .choose(&mut random)
-                .expect("followers"),
-        };
+        let sid = loaded.choose_member(round, leader, &mut random);
         let delay = random.random_range(20..500);
         let out = home.path().join("trace");
         let data = loaded.ensemble.data_dir(sid);

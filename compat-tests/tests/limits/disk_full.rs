@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use compat_tests::faults::disk::Tmpfs;
-use compat_tests::load::WriteLoad;
+use compat_tests::load::{WriteLoad, assert_all_writes_present, count_acknowledged};
 use compat_tests::programs::expect_success;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
@@ -46,18 +46,13 @@ fn check_full_disk(snap_count: &str, preallocate_kb: &str) -> Result<(), SkipRea
         );
         assert!(!log.contains("panicked"), "{log}");
     }
-    let acknowledged: usize = written
-        .iter()
-        .map(|written| written.acknowledged_count())
-        .sum();
+    let acknowledged: usize = count_acknowledged(&written);
     print_line(format!("   full after {acknowledged} acknowledged writes"));
 
     disk.set_limits("size=64m");
     let server = setup.start()?;
     let mut client = Client::connect(server.address());
-    written
-        .iter()
-        .for_each(|written| written.assert_writes_present(&mut client));
+    assert_all_writes_present(&mut client, &written);
     client.create("/writable-again", b"", 0);
     client.close();
     server.kill();

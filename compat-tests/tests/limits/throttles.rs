@@ -8,7 +8,7 @@ mod reload;
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
-use compat_tests::mntr::{fetch_metric, parse_mntr_metric};
+use compat_tests::mntr::fetch_metric;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -90,9 +90,7 @@ fn requests_above_the_limit_wait() -> Result<(), SkipReason> {
     for sid in &learners {
         ensemble.pause(*sid);
     }
-    let measured = |ensemble: &Ensemble, name: &str| {
-        parse_mntr_metric(&ensemble.send_four_letter_word(leader, "mntr"), name).unwrap_or(0.0)
-    };
+    let measured = |ensemble: &Ensemble, name: &str| ensemble.metric(leader, name).unwrap_or(0.0);
     let set = set_data_body("/a", b"x", -1);
     let [first, second, third] = &mut clients;
     first.send(op::SET_DATA, &set);

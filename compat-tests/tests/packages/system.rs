@@ -113,14 +113,7 @@ impl Drop for TestContainer {
 
 /// Returns the cache directory `name`, which `fetch/packages.sh` populates.
 pub(crate) fn find_download_dir(name: &str) -> Result<PathBuf, SkipReason> {
-    let dir = cache::cache_dir().join(name);
-    if dir.join(".stamp").exists() {
-        Ok(dir)
-    } else {
-        Err(SkipReason(format!(
-            "no {name}: run compat-tests/fetch.sh packages"
-        )))
-    }
+    cache::download_dir(name, "fetch.sh packages")
 }
 
 fn link_busybox(root: &Path) {

@@ -54,13 +54,7 @@ pub(crate) struct ProcessManager {
 impl ProcessManager {
     pub(crate) fn new(application: &Application, home: &Path) -> Result<Self, SkipReason> {
         cache::require_command("javac")?;
-        let fetched = cache::cache_dir().join("apps").join(application.dir);
-        if !fetched.join(".stamp").exists() {
-            let dir = fetched.display();
-            return Err(SkipReason(format!(
-                "{dir} is missing or incomplete: run compat-tests/fetch.sh apps"
-            )));
-        }
+        let fetched = cache::download_dir(&format!("apps/{}", application.dir), "fetch.sh apps")?;
         let jars = fs::read_to_string(fetched.join("class-path")).expect("read the file");
         let own = [home.join("classes"), driver_source_path("apps/common")];
         let paths = own

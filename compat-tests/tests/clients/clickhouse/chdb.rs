@@ -25,14 +25,7 @@ pub(crate) fn require_full_suite() -> Result<(), SkipReason> {
 /// Returns a download's directory, if the tests that need it are enabled.
 pub(crate) fn require_download(name: &str) -> Result<PathBuf, SkipReason> {
     require_full_suite()?;
-    let directory = cache::cache_dir().join(name);
-    if directory.join(".stamp").exists() {
-        Ok(directory)
-    } else {
-        Err(SkipReason(format!(
-            "no {name} in the cache directory: run compat-tests/fetch.sh clickhouse"
-        )))
-    }
+    cache::download_dir(name, "fetch.sh clickhouse")
 }
 
 /// Returns the Python interpreter that has chdb.

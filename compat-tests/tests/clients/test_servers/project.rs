@@ -174,15 +174,7 @@ pub(crate) fn library_source_path(relative_path: &str) -> PathBuf {
 
 /// Returns the directory of the tools that `fetch.sh` downloaded for a language.
 pub(crate) fn tools_dir(language: &str) -> Result<PathBuf, SkipReason> {
-    let dir = cache::cache_dir().join("test-servers").join(language);
-    if dir.join(".stamp").exists() {
-        Ok(dir)
-    } else {
-        Err(SkipReason(format!(
-            "{} is missing or incomplete: run compat-tests/fetch.sh",
-            dir.display()
-        )))
-    }
+    cache::download_dir(&format!("test-servers/{language}"), "fetch.sh")
 }
 
 /// Returns the example code block for this language from `docs/getting-started/testing.md`.

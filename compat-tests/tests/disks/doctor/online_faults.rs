@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::fixtures;
-use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::mntr::fetch_metric;
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::Client;
@@ -115,15 +116,6 @@ fn start_two_of_three_members(
     Ok(ensemble)
 }
 
-fn read_mntr_metric(server: &Server, name: &str) -> usize {
-    let mntr = server
-        .four_letter_word("mntr")
-        .expect("send the four-letter word");
-    let mut lines = mntr.lines();
-    let value = lines.find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    value.unwrap_or_else(|| panic!("no {name} in {mntr}"))
-}
-
 /// Checks that `oxkeeper doctor` detects an exceeded quota on a running Apache server. A running
 /// Oxkeeper server does not report this condition. Detection from data directories is tested
 /// separately.
@@ -172,7 +164,7 @@ fn process_pause_is_detected() -> Result<(), SkipReason> {
         wait_for("all threads to stop", || server.is_stopped().then_some(()));
         thread::sleep(PAUSE_DURATION);
         server.send_signal(Signal::CONT);
-        (read_mntr_metric(&server, "zk_max_jvm_pause_time_ms") >= 500).then_some(())
+        (fetch_metric(&server, "max_jvm_pause_time_ms") >= 500.0).then_some(())
     });
     let seen = findings_by_id(&[&server.address().to_string()]);
     let is_pause = |printed: &String| printed.contains("the process paused for");

@@ -353,11 +353,8 @@ impl RunbookCluster {
 
     /// Returns the reason why a started member is not serving, as reported by `mntr`.
     pub(crate) fn refusal_reason(&self, sid: ServerId) -> String {
-        let mntr = self.ensemble.send_four_letter_word(sid, "mntr");
-        let reason = mntr
-            .lines()
-            .find_map(|line| line.strip_prefix("zk_data_state_reason\t"));
-        reason.unwrap_or("no response").to_owned()
+        let reason = self.ensemble.metric(sid, "data_state_reason");
+        reason.unwrap_or_else(|| "no response".to_owned())
     }
 
     /// Runs the standard recovery procedure: stops all members, runs `oxkeeper recover` on member

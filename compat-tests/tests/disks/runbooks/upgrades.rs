@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId, wait_for};
-use compat_tests::load::WriterProgress;
+use compat_tests::load::{WriterProgress, assert_all_writes_present};
 use compat_tests::server::{ServerKind, oxkeeper_binary, released_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
@@ -156,9 +156,7 @@ fn check_upgrade_under_load(followers_first: usize) -> Result<(), SkipReason> {
         for address in addresses {
             let mut client = Client::resume_session(address, 0, 120_000).expect("open a session");
             client.call(op::SYNC, &path_body("/"));
-            for writer in &writers {
-                writer.assert_writes_present(&mut client);
-            }
+            assert_all_writes_present(&mut client, &writers);
             client.close();
         }
     }

@@ -71,8 +71,7 @@ pub(super) fn slow_reader_gets_the_whole_report() -> Result<(), SkipReason> {
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_config("nio.sessionlessCnxnTimeout", "4000")
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("admin.idleTimeout", "4000")
         .start()?;
     let _session = own_and_watch(server.address(), "stays");

@@ -61,8 +61,7 @@ fn start_standalone() -> Result<
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("ssl.keyStore.password", "hidden1")
         .start()?;
     Ok((home, server, port))
@@ -185,8 +184,7 @@ fn idle_connections_do_not_block_requests() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("admin.idleTimeout", "5000")
         .start()?;
     let begin = || {

@@ -35,8 +35,7 @@ pub(super) fn start_ensemble(
         let home = ensemble.home_dir(sid).display().to_string();
         ensemble.update_setup(sid, |setup| {
             setup
-                .with_config("admin.enableServer", "true")
-                .with_config("admin.serverPort", &port.number().to_string())
+                .with_admin_port(port)
                 .with_config("audit.enable", "true")
                 .with_property("zookeeper.log.dir", &home)
         });

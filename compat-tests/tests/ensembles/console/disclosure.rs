@@ -177,8 +177,7 @@ pub(crate) fn only_superusers_see_sessions() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-        .with_config("admin.enableServer", "true")
-        .with_config("admin.serverPort", &port.number().to_string())
+        .with_admin_port(&port)
         .with_config("maxSessionTimeout", "600000")
         .with_config("skipACL", "yes")
         .with_config(SUPER_DIGEST_KEY, ANN_DIGEST)

@@ -215,11 +215,8 @@ fn leader_outage(
 fn wait_until_starts_are_unrelated(round: &Round) {
     for sid in round.ensemble.server_ids() {
         wait_for("an uptime of 10 s", || {
-            let metrics = round.ensemble.send_four_letter_word(sid, "mntr");
-            let uptime = metrics
-                .lines()
-                .find_map(|line| line.strip_prefix("zk_uptime\t"));
-            uptime?.parse::<u64>().ok().filter(|ms| *ms > 10_000)
+            let uptime = round.ensemble.metric::<u64>(sid, "uptime");
+            uptime.filter(|ms| *ms > 10_000)
         });
     }
 }

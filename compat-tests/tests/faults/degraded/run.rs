@@ -241,10 +241,7 @@ fn assert_no_write_is_lost(ensemble: &Ensemble, progress: &Progress) {
 /// Returns the follower that the observer has chosen at random, so that every run hits the same role.
 fn observer_master(ensemble: &Ensemble) -> ServerId {
     wait_for("the observer master", || {
-        let metrics = ensemble.send_four_letter_word(OBSERVER, "mntr");
-        let mut lines = metrics.lines();
-        let id = lines.find_map(|line| line.strip_prefix("zk_observer_master_id\t"));
-        id?.parse().ok()
+        ensemble.metric(OBSERVER, "observer_master_id")
     })
 }
 

@@ -7,8 +7,7 @@ mod probe;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::mntr::parse_mntr;
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, allow_connections, count_from_env, print_line};
 use compat_tests::test_cases;
@@ -57,13 +56,13 @@ fn lose(loss: Loss) -> Result<(), SkipReason> {
     let mut others = ensemble.server_ids();
     others.retain(|sid| *sid != host);
     let elections = |ensemble: &Ensemble| {
-        let count = |&sid| wait_for("mntr", || metric(ensemble, sid, "zk_looking_count"));
+        let count = |&sid| wait_for("mntr", || ensemble.metric::<usize>(sid, "looking_count"));
         others.iter().map(count).sum::<usize>()
     };
     let elections_before = elections(&ensemble);
 
     let fleet = connect_fleet(ensemble.client_address(host), size).expect("connect the fleet");
-    let held = ["zk_ephemerals_count", "zk_watch_count"].map(|it| metric(&ensemble, host, it));
+    let held = ["ephemerals_count", "watch_count"].map(|name| ensemble.metric(host, name));
     let expected = [EPHEMERALS_PER_CLIENT, WATCHES_PER_CLIENT].map(|each| Some(each * size));
     assert_eq!(held, expected, "the fleet's ephemerals and watches");
     let requests = [
@@ -104,7 +103,7 @@ fn lose(loss: Loss) -> Result<(), SkipReason> {
 /// of the fleet has then expired.
 fn wait_for_cleanup(ensemble: &Ensemble) -> Option<Duration> {
     let started = Instant::now();
-    let is_clean = |sid| metric(ensemble, sid, "zk_ephemerals_count") == Some(0);
+    let is_clean = |sid| ensemble.metric(sid, "ephemerals_count") == Some(0);
     while started.elapsed() < CLEANUP_TIMEOUT {
         if ensemble.active_members().into_iter().all(is_clean) {
             return Some(started.elapsed());
@@ -112,12 +111,6 @@ fn wait_for_cleanup(ensemble: &Ensemble) -> Option<Duration> {
         thread::sleep(POLL_INTERVAL);
     }
     None
-}
-
-/// Returns a metric of a member, or `None` if it does not respond.
-fn metric(ensemble: &Ensemble, sid: ServerId, name: &str) -> Option<usize> {
-    let mntr = ensemble.send_four_letter_word(sid, "mntr");
-    parse_mntr(&mntr).get(name).copied()
 }
 
 fn longest_stall(outcomes: &[Outcome]) -> Duration {

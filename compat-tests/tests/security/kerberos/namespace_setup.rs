@@ -35,12 +35,7 @@ pub(crate) fn run_isolated(packages: Option<&str>, test: TestFn) -> Result<(), S
     require_root_and_commands(&["unshare", "ip", "hostname"])?;
     let mut overlay = String::new();
     if let Some(packages) = packages {
-        let directory = cache::cache_dir().join(packages);
-        if !directory.join(".stamp").exists() {
-            return Err(SkipReason(format!(
-                "no {packages} in the cache: run compat-tests/fetch.sh kerberos"
-            )));
-        }
+        let directory = cache::download_dir(packages, "fetch.sh kerberos")?;
         overlay = directory.join("root/usr").display().to_string();
     }
     let home = tempfile::tempdir().expect("create a temporary directory");

@@ -204,11 +204,8 @@ fn watch_recursively(incident: &mut Incident) -> Outcome {
     client.create("/jobs/7", b"", 0);
     assert_eq!(client.receive_event().path, "/jobs/7");
     wait_for("the old watches to be removed", || {
-        let metrics = incident.ensemble.send_four_letter_word(1, "mntr");
-        let count = metrics
-            .lines()
-            .find_map(|line| line.strip_prefix("zk_watch_count\t"))?;
-        count.parse().ok().filter(|count: &usize| *count < 1000)
+        let count = incident.ensemble.metric(1, "watch_count");
+        count.filter(|count: &usize| *count < 1000)
     });
     client.close();
     Ok(())
