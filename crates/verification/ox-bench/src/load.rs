@@ -179,6 +179,9 @@ pub(crate) fn wait_for_catch_up(endpoints: &Endpoints) -> Result<(), Error> {
 }
 
 #[cfg(test)]
+mod mock_server_tests;
+
+#[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{TcpListener, TcpStream};
