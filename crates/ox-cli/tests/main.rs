@@ -9,6 +9,7 @@ mod doctor_logs;
 mod documented_api;
 mod launcher_variables;
 mod predictions;
+mod released_data;
 mod scripts;
 mod serving;
 mod stand_in;
