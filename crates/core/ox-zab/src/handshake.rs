@@ -1,7 +1,7 @@
 //! The data of LEADERINFO and ACKEPOCH.
 //!
-//! Apache ZooKeeper and Oxkeeper 0.2 read only the first integer of each. After it, a leader
-//! describes its data, and a learner of such a leader can request a snapshot or offer a truncation.
+//! Apache ZooKeeper reads only the first integer of each. After it, a leader describes its data, and a
+//! learner of such a leader can request a snapshot or offer a truncation.
 
 use ox_proto::{ClusterId, DataStatus, LearnerInfo, PacketType, QuorumPacket, Zxid};
 

@@ -101,10 +101,7 @@ impl Peer {
             RoleState::Waiting => RoleView::Waiting,
             RoleState::Looking => RoleView::Looking,
             RoleState::Leading(it) => RoleView::Leading { epoch: it.epoch() },
-            RoleState::Learning(it) => RoleView::Learning {
-                leader: it.leader(),
-                epoch: it.epoch(),
-            },
+            RoleState::Learning(it) => RoleView::Learning { epoch: it.epoch() },
         }
     }
 
@@ -141,7 +138,6 @@ impl Peer {
                 self.election.broadcast_status();
             }
             RecoveryEffect::AnnounceWithheldStatus => state.announce_status(&mut cx, true),
-            RecoveryEffect::SendStatus(to) => self.election.send_status(to),
             RecoveryEffect::EndRole => self.end_role_for_recovery(now),
             RecoveryEffect::StepDown => self.step_down(now, &StepDownReason::Diverged),
         }

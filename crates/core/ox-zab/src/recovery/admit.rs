@@ -210,10 +210,7 @@ pub(crate) fn is_disputed_tree(local_status: &DataStatus, peer_status: &DataStat
 ///
 /// Within one epoch, a snapshot could discard a proposal that this server has acknowledged and the
 /// leader has yet to commit.
-pub(crate) fn is_unidentified_and_behind(
-    local_status: &DataStatus,
-    peer_status: &DataStatus,
-) -> bool {
+fn is_unidentified_and_behind(local_status: &DataStatus, peer_status: &DataStatus) -> bool {
     let last = local_status.tip.zxid;
     peer_status.lineage.cluster.is_assigned()
         && !local_status.lineage.cluster.is_assigned()

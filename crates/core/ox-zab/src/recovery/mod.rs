@@ -26,7 +26,7 @@ pub use crate::term_history::{TermEnd, TermHistory};
 pub use admit::{
     AllowedSyncModes, PeerElectionStatus, RefusalReason, check_admission, min_candidate_rank,
 };
-pub(crate) use admit::{has_pending_recovery, is_disputed_tree, is_unidentified_and_behind};
+pub(crate) use admit::{has_pending_recovery, is_disputed_tree};
 pub use classify::{DataDirObservations, classify_data_dir};
 pub use inherit::inherited_cluster_id;
 pub(crate) use machine::{Admission, Leadership, MemberView, Recovery, RecoveryEffect, RoleView};

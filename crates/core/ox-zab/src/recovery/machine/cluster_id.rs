@@ -7,7 +7,7 @@
 //!
 //! A proposal does not survive deleted metadata or a leader without this protocol. A leader
 //! therefore also waits for every member that may have an ID, and prefers that ID to its proposal.
-//! Such a leader waits only for voters, so a non-voter receives the ID only once a voter has stored it.
+//! It does not always wait for observers, so a non-voter receives the ID only once a voter has stored it.
 
 use std::collections::BTreeMap;
 
@@ -110,7 +110,6 @@ impl Recovery {
         }
         self.store(metadata);
         self.store_term_history(view);
-        self.notify_legacy_learners(view, leader);
     }
 
     /// Returns the ID to assign, or `None` while a healthy member may have a different one.
@@ -157,28 +156,5 @@ impl Recovery {
             .next()
             .unwrap_or(self.startup.metadata.proposed_cluster);
         known.all(|other| other == cluster).then_some(cluster)
-    }
-
-    /// Sends the lineage on the election port to the learners that have not reported it. Oxkeeper
-    /// 0.1 and 0.2 receive it only there, as do observers behind such an observer master.
-    fn notify_legacy_learners(&mut self, view: &MemberView<'_>, leader: &Leadership) {
-        let (ours, config) = (self.startup.metadata.lineage, view.configs.committed());
-        for (&id, record) in &self.peers {
-            let Some(DataStatus { lineage, .. }) = record.status else {
-                continue;
-            };
-            let is_observer = config.members.contains_key(&id) && !config.is_voter(id);
-            let is_behind = if !leader.learners.contains(&id) {
-                is_observer && !lineage.cluster.is_assigned()
-            } else if lineage.terms[0] == Zxid::ZERO {
-                // Oxkeeper 0.1 reports only the cluster ID.
-                lineage.cluster != ours.cluster
-            } else {
-                lineage != ours
-            };
-            if is_behind {
-                self.effects.push(RecoveryEffect::SendStatus(id));
-            }
-        }
     }
 }

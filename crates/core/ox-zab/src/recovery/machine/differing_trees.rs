@@ -125,7 +125,7 @@ impl Recovery {
     /// confirm a tree that had no cluster ID.
     pub(crate) fn is_awaiting_tree_confirmation(&self, role: RoleView, epoch: u32) -> bool {
         self.is_tree_unconfirmed
-            && matches!(role, RoleView::Learning { epoch: current, .. } if current == epoch)
+            && matches!(role, RoleView::Learning { epoch: current } if current == epoch)
             && self.admitted.is_some_and(|it| it.status.is_some())
     }
 

@@ -20,9 +20,7 @@ impl Recovery {
     pub(crate) fn has_reliable_digests(&self, role: RoleView, epoch: u32) -> bool {
         let current = match (role, self.admitted) {
             (RoleView::Leading { epoch }, _) => epoch,
-            (RoleView::Learning { epoch, .. }, Some(it))
-                if it.status.is_some() && !it.by_snapshot =>
-            {
+            (RoleView::Learning { epoch }, Some(it)) if it.status.is_some() && !it.by_snapshot => {
                 epoch
             }
             _ => return false,
@@ -32,8 +30,7 @@ impl Recovery {
 
     /// Returns whether the leader of `epoch` has reported its term, which Apache never does.
     pub(crate) fn has_exact_digests(&self, role: RoleView, epoch: u32) -> bool {
-        let (RoleView::Learning { epoch: current, .. }, Some(admitted)) = (role, self.admitted)
-        else {
+        let (RoleView::Learning { epoch: current }, Some(admitted)) = (role, self.admitted) else {
             return false;
         };
         let mut terms = admitted

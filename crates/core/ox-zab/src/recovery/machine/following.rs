@@ -3,15 +3,14 @@
 //! Invariant: a member counts towards a new epoch only if the leader has all history that the
 //! member may have acknowledged.
 //!
-//! A *legacy* leader sends no status in LEADERINFO. For Oxkeeper 0.1 and 0.2, the status in its
-//! votes is used instead. Apache ZooKeeper has none.
+//! A *legacy* leader sends no status in LEADERINFO: it runs Apache ZooKeeper, or is reached through an
+//! observer master that does. Only in the second case do its votes have a status, which is used instead.
 
 use ox_proto::{
-    ClusterId, DataLineage, DataLossKind, DataState, DataStatus, LastZxidAndDigest, Notification,
-    PeerState, ServerId, Zxid,
+    ClusterId, DataLineage, DataLossKind, DataState, DataStatus, LastZxidAndDigest, ServerId, Zxid,
 };
 
-use super::{MemberView, Recovery, RecoveryEffect, RoleView};
+use super::{MemberView, Recovery, RecoveryEffect};
 use crate::disconnect_reason::DisconnectReason;
 use crate::election::Vote;
 use crate::epochs::PersistedEpochs;
@@ -20,7 +19,7 @@ use crate::handshake::LeaderStatus;
 use crate::history::LogHistory;
 use crate::recovery::{
     AllowedSyncModes, PeerElectionStatus, RecoveryEvent, RefusalReason, has_pending_recovery,
-    is_disputed_tree, is_unidentified_and_behind,
+    is_disputed_tree,
 };
 
 /// The terms on which a member follows its leader.
@@ -55,11 +54,6 @@ pub(super) struct AdmittedLeader {
     cluster: ClusterId,
     /// Whether the local tree was loaded from a snapshot that this leader sent.
     pub(super) by_snapshot: bool,
-    /// Whether synchronization has yet to start, and may use a DIFF.
-    is_awaiting_diff: bool,
-    /// Whether this leader's snapshot was requested because the trees differ.
-    replaces_tree: bool,
-    is_legacy: bool,
 }
 
 /// What this member knows about the leader that has sent LEADERINFO.
@@ -125,7 +119,7 @@ impl Recovery {
         let term_end = self.leader_term_end(ours.tip.zxid);
         let leader = self.identify_leader(vote, reported, &ours)?;
         self.check_leader_data(view, &leader)?;
-        let replaces_tree = self.check_leader_tree(view, &leader, &ours)?;
+        self.check_leader_tree(view, &leader, &ours)?;
 
         // A confirmation remains valid under the same leader.
         let is_reconnecting = self.has_served && ours.tip.zxid.epoch() == epoch;
@@ -140,9 +134,6 @@ impl Recovery {
             lineage,
             cluster: leader.cluster_id(),
             by_snapshot: false,
-            is_awaiting_diff: !needs_snapshot,
-            replaces_tree,
-            is_legacy: reported.is_none(),
         });
         Some(self.build_admission(view, &leader, &ours, needs_snapshot, term_end))
     }
@@ -196,14 +187,13 @@ impl Recovery {
         verdict.ok()
     }
 
-    /// Returns whether the leader has another tree at the same zxid, which replaces the local one.
-    /// Returns `None` if the local tree must be kept instead.
+    /// Returns `None` if the leader has another tree at the same zxid, and the local one must be kept.
     fn check_leader_tree(
         &self,
         view: &MemberView<'_>,
         leader: &ElectedLeader<'_>,
         ours: &DataStatus,
-    ) -> Option<bool> {
+    ) -> Option<()> {
         let sid = leader.vote.leader.0;
         if self.keeps_tree_against(view, leader.status.as_ref()) {
             tracing::warn!(
@@ -224,7 +214,7 @@ impl Recovery {
                 ours.tip.zxid
             );
         }
-        Some(replaces_tree)
+        Some(())
     }
 
     /// Stores the metadata that must be durable before any of the leader's data arrives. Returns the
@@ -235,7 +225,7 @@ impl Recovery {
         ours: &DataStatus,
     ) -> DataLineage {
         // All ensembles share a new tree, so its ID may be another ensemble's, and must not label
-        // the data of a leader without one. A legacy leader needs the ID to avoid assigning another.
+        // the data of a leader without one. A legacy leader does not report its proposal.
         let unlabelled = leader.reported.filter(|reported| {
             !reported.data.lineage.cluster.is_assigned()
                 && ours.lineage.cluster.is_assigned()
@@ -302,10 +292,8 @@ impl Recovery {
     /// Handles DIFF, TRUNC or SNAP. The leader's cluster ID is stored as a proposal before any of
     /// its history.
     pub(crate) fn on_sync_started(&mut self) {
-        if let Some(admitted) = &mut self.admitted {
-            admitted.is_awaiting_diff = false;
-            let cluster = admitted.cluster;
-            self.accept_proposed_cluster_id(cluster);
+        if let Some(admitted) = self.admitted {
+            self.accept_proposed_cluster_id(admitted.cluster);
         }
     }
 
@@ -377,64 +365,6 @@ impl Recovery {
         }
         let lineage = admitted.lineage;
         self.apply(RecoveryEvent::Synchronized(lineage));
-    }
-
-    /// Handles a notification, if it is from a legacy leader of this member. Adopts a changed
-    /// lineage, or disconnects if the leader was admitted with a stale status.
-    pub(super) fn on_legacy_leader_status(
-        &mut self,
-        view: &MemberView<'_>,
-        from: ServerId,
-        vote: &Notification,
-    ) {
-        let ours = self.status(view.history);
-        let is_leader = matches!(view.role, RoleView::Learning { leader, .. } if leader == from);
-        let Some(admitted) = self
-            .admitted
-            .as_mut()
-            .filter(|it| is_leader && it.is_legacy)
-        else {
-            return;
-        };
-        let (before, status) = (admitted.status, vote.data.unwrap_or_default());
-        let known = before.map_or(admitted.lineage, |it| it.lineage).cluster;
-        let cluster = status.lineage.cluster;
-        let is_leading = vote.state == Some(PeerState::Leading);
-        let has_worsened = status.state != DataState::Healthy
-            && before.is_none_or(|before| before.state != status.state);
-        let is_replaced = before.is_some() && known != cluster && !is_leading;
-        let is_other_tree = ours.tip.has_conflicting_digest(status.tip)
-            && !admitted.by_snapshot
-            && !admitted.replaces_tree
-            && !view.needs_reload;
-        if known.conflicts_with(cluster) || is_replaced || has_worsened || is_other_tree {
-            tracing::warn!(
-                sid = from.0,
-                "disconnecting from the leader because it restarted with a different data \
-                 directory or reported a data fault (data state {}, cluster ID {cluster})",
-                status.state.state_and_reason_labels().0
-            );
-            return self.effects.push(RecoveryEffect::EndRole);
-        }
-        // If the leader was admitted without an ID, it may have just assigned one, and no learner
-        // has it yet.
-        if known.is_assigned()
-            && admitted.is_awaiting_diff
-            && is_unidentified_and_behind(&ours, &status)
-        {
-            tracing::info!(
-                sid = from.0,
-                "reconnecting to the leader to request a snapshot, because the local data has no \
-                 cluster ID"
-            );
-            return self.effects.push(RecoveryEffect::EndRole);
-        }
-        if is_leading && cluster.is_assigned() {
-            (admitted.status, admitted.lineage) = (Some(status), status.lineage);
-            if view.is_serving {
-                self.apply(RecoveryEvent::Synchronized(status.lineage));
-            }
-        }
     }
 
     /// Handles a learner that is about to disconnect from `leader`.

@@ -95,7 +95,6 @@ pub(crate) enum RoleView {
         epoch: u32,
     },
     Learning {
-        leader: ServerId,
         epoch: u32,
     },
 }
@@ -108,8 +107,6 @@ pub(crate) enum RecoveryEffect {
     PublishStatus,
     /// Report the metadata to the learners from which the cluster ID was withheld.
     AnnounceWithheldStatus,
-    /// Report the metadata to one server, on the election port.
-    SendStatus(ServerId),
     /// Leave the current role, and start an election.
     EndRole,
     /// Step down as leader, because the tree does not match the log.

@@ -36,7 +36,7 @@ impl Recovery {
 
     /// Stores the leader's term history, if its own term is known.
     pub(crate) fn store_term_history(&mut self, view: &MemberView<'_>) {
-        let (RoleView::Leading { epoch } | RoleView::Learning { epoch, .. }) = view.role else {
+        let (RoleView::Leading { epoch } | RoleView::Learning { epoch }) = view.role else {
             return;
         };
         let lineage = &self.startup.metadata.lineage;

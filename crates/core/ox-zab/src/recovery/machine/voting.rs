@@ -159,7 +159,6 @@ impl Recovery {
         let record = self.peers.entry(from).or_default();
         (record.status, record.epoch) = (vote.data, vote.peer_epoch);
         record.verified_cluster = verified_cluster.or(record.verified_cluster);
-        self.on_legacy_leader_status(view, from, vote);
         self.revoke_outdated_authoritative_state(view);
     }
 

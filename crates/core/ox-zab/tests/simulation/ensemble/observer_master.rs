@@ -418,7 +418,7 @@ fn observer_applies_reconnect_and_election_delays() {
     ));
 }
 
-/// An Oxkeeper 0.2 leader would assign another ID if only the observer had stored this one.
+/// The next leader could assign another ID if only the observer had stored this one.
 #[test]
 fn observer_receives_the_cluster_id_only_after_a_voter_has_stored_it() {
     for uses_masters in [false, true] {

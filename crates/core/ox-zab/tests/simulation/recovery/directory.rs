@@ -4,8 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
 use ox_proto::{
-    ClusterId, DataDirMetadata, DataState, EnsembleConfig, LastZxidAndDigest, MemberRole,
-    SessionId, Zxid,
+    DataDirMetadata, DataState, EnsembleConfig, LastZxidAndDigest, MemberRole, SessionId, Zxid,
 };
 use ox_zab::recovery::{DataDirObservations, TermHistory, classify_data_dir};
 use ox_zab::{
@@ -15,13 +14,11 @@ use ox_zab::{
 
 use crate::simulation::support::build_noop_record;
 
-/// The software that a member runs. The older ones are the same peer, restricted to the fields that
-/// they send, read and store.
+/// The software that a member runs. Apache ZooKeeper is the same peer, restricted to the fields that it
+/// sends, reads and stores.
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Software {
     Apache,
-    /// Oxkeeper 0.2, which reports its status only in votes.
-    Legacy,
     #[default]
     Current,
 }
@@ -186,10 +183,7 @@ impl Directory {
                 }
                 DiskCompletion::MetadataStored
             }
-            DiskRequest::StoreMetadata(mut metadata) => {
-                if self.software == Software::Legacy {
-                    metadata.proposed_cluster = ClusterId::UNASSIGNED;
-                }
+            DiskRequest::StoreMetadata(metadata) => {
                 if self.software != Software::Apache {
                     self.metadata = metadata;
                 }

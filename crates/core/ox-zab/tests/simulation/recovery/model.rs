@@ -467,7 +467,6 @@ fn lost_logs() -> Scenario {
             Change::LoseLog { was_stopped: true },
             Change::LoseLog { was_stopped: false },
             Change::DigestMismatch,
-            Change::Install(Software::Legacy),
         ];
         actions.extend(changes.map(|change| Action::Change(id, change)));
     }
@@ -496,7 +495,7 @@ fn migration() -> Scenario {
     let mut actions = elections();
     actions.push(Action::Write(&[1, 2, 3, 4]));
     for id in voters() {
-        let installs = [Software::Apache, Software::Legacy, Software::Current].map(Change::Install);
+        let installs = [Software::Apache, Software::Current].map(Change::Install);
         actions.extend(installs.map(|change| Action::Change(id, change)));
         actions.push(Action::Change(id, Change::DeleteMetadata));
     }

@@ -22,8 +22,8 @@ const SETTLE_MS: i64 = 4000;
 /// How much longer they may take if their trees differ. This is `initLimit`.
 const DISPUTE_MS: i64 = 10_000;
 
-/// The zxid of the PING that announces a cluster ID, and the length of its data in Oxkeeper 0.2.
-const ANNOUNCEMENT: (Zxid, usize) = (Zxid((0x84_u64 << 56).cast_signed()), 16);
+/// The zxid of the PING that announces a cluster ID.
+const ANNOUNCEMENT: Zxid = Zxid((0x84_u64 << 56).cast_signed());
 
 enum Event {
     Input(PeerInput),
@@ -326,7 +326,7 @@ impl Run {
             .find(|&end| end != id)
     }
 
-    /// Returns the older software of two members.
+    /// Returns the software whose protocol two members share.
     fn protocol(&self, one: ServerId, other: ServerId) -> Software {
         let dirs = &self.state.dirs;
         dirs[&one].software.min(dirs[&other].software)
@@ -353,10 +353,7 @@ impl Run {
         match (self.protocol(from, to), &mut packet.data) {
             (Software::Current, _) | (_, None) => {}
             (_, Some(data)) if kind == PacketType::LeaderInfo => data.truncate(size_of::<i32>()),
-            (Software::Legacy, Some(data)) if zxid == ANNOUNCEMENT.0 => {
-                data.truncate(ANNOUNCEMENT.1)
-            }
-            _ if zxid == ANNOUNCEMENT.0 => return,
+            _ if zxid == ANNOUNCEMENT => return,
             _ => {}
         }
         self.queue(to, PeerInput::Received { link, packet });
