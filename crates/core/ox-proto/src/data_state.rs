@@ -235,9 +235,6 @@ impl DataStatus {
 
     /// Parses the data status from the bytes that follow an election notification. Returns `None`
     /// if they are not a valid status.
-    ///
-    /// Release 0.1 sends and reads only the cluster ID, last zxid and tree
-    /// digest, so a server that runs that release is treated as healthy.
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let mut input = Decoder::new(bytes.strip_prefix(&Self::MAGIC_BYTES)?);
         let mut status = Self::default();
@@ -246,9 +243,6 @@ impl DataStatus {
             branch: input.read_long().ok()?.cast_unsigned(),
         };
         status.tip = decode_last_zxid_and_digest(&mut input)?;
-        if input.remaining().is_empty() {
-            return Some(status);
-        }
         // An unknown state from a later release is not trusted.
         let code = usize::try_from(input.read_int().ok()?).ok();
         let state = code.and_then(|code| DataState::ALL.get(code).copied());
@@ -335,14 +329,6 @@ mod tests {
             assert_eq!(bytes.len(), DataStatus::ENCODED_LEN);
             assert_eq!(DataStatus::read(&bytes), Some(status));
         }
-    }
-
-    #[test]
-    fn shorter_status_from_previous_release_is_decoded() {
-        let (status, bytes) = encode_sample_status(DataState::Forked);
-        let old = DataStatus::read(&bytes[..36]).unwrap();
-        assert_eq!(old.lineage.cluster, status.lineage.cluster);
-        assert_eq!((old.tip, old.state), (status.tip, DataState::Healthy));
     }
 
     #[test]

@@ -465,7 +465,8 @@ impl LearnerHandlers {
         let Some(handler) = handler.filter(|it| it.state == HandlerState::Serving) else {
             return;
         };
-        // Release 0.1 compares the zxid of its first PING with its log.
+        // A learner compares the zxid of its first ordinary PING with the log entries that it kept, so
+        // that PING must not wait for the next heartbeat.
         if !std::mem::replace(&mut handler.has_signals, true) {
             cx.send_without_data(link, PacketType::Ping, last);
         }

@@ -1,10 +1,10 @@
 //! Decides which packets may overtake a backlog, and on which links.
 //!
 //! A learner offers overtaking once it serves clients. Its leader or observer master turns it on,
-//! for both directions, while that learner is a member. Older releases ignore the offer and never
-//! make one.
+//! for both directions, while that learner is a member. Apache ZooKeeper ignores the offer and never
+//! makes one.
 //!
-//! Invariants: links that are synchronizing, or that lead to a non-member or an older release, keep
+//! Invariants: links that are synchronizing, or that lead to a non-member or Apache ZooKeeper, keep
 //! their order. A backup, for example, ends at the first PING after UPTODATE. The proposal and
 //! the commit of an expiry are each followed by an urgent notice, or overtaking probes would keep
 //! confirming a dead session.

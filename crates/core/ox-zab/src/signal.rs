@@ -33,8 +33,8 @@ pub(crate) enum Signal {
     Beacon { is_enabled: bool },
     /// Announces the cluster ID in the packet's data, which the leader's status may follow.
     ClusterId,
-    /// Announces that the leader is about to step down after a transfer. Older releases read it as
-    /// round 0, which is never used, and echo it.
+    /// Announces that the leader is about to step down after a transfer. It is encoded as
+    /// round 0, which is never used.
     Handover,
     /// Permits the learner to relay session reports on this connection. The number increases with
     /// each connection.

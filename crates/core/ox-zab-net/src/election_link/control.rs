@@ -40,7 +40,7 @@ pub enum MemberCallError {
     #[error("not a member of the ensemble")]
     NotAMember,
     /// The target runs another implementation, or closed the connection as one would.
-    #[error("does not support requests from other members (Apache ZooKeeper or an older Oxkeeper)")]
+    #[error("does not support requests from other members (Apache ZooKeeper)")]
     Unsupported,
     /// Connecting, authenticating or transferring data failed.
     #[error("connection to the election port failed: {0}")]

@@ -265,8 +265,6 @@ impl Leader {
         if self.handler_mut(link).has_queued_new_leader() {
             let zxid = self.broadcast.last_proposed();
             cx.send_without_data(link, PacketType::Ping, zxid);
-            // Release 0.1 ignores pings until it serves clients.
-            self.send_pending_round(cx, link);
         }
     }
 
