@@ -2,7 +2,7 @@
 //!
 //! A learner appends a byte to its request to offer that it waits for the session's uncommitted
 //! transactions itself. A leader that accepts appends the last of their zxids to its response. Apache
-//! ZooKeeper and Oxkeeper up to 0.3 ignore both, and relay them as observer masters.
+//! ZooKeeper ignores both, and relays them as an observer master.
 
 use ox_jute::{Decoder, Jute as _};
 use ox_proto::{PacketType, QuorumPacket, SessionId, Zxid};

@@ -21,8 +21,6 @@ const PEER: usize = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Rule {
-    /// Only the leader confirms activity, as in Oxkeeper 0.3.
-    LeaderOnly,
     /// Followers confirm that they still follow the same leader.
     PeersConfirm,
     /// They also acknowledge no expiry for one timeout, even after a restart.
@@ -47,7 +45,7 @@ enum Step {
     StartRound,
     Echo(usize),
     Deliver(usize),
-    /// A follower reconnects or restarts, possibly as a release that never answers its peer.
+    /// A follower reconnects or restarts, possibly as Apache ZooKeeper, which never answers its peer.
     Rejoin(usize),
     /// A follower acknowledges a configuration in which only the leader votes.
     Reconfigure(usize),
@@ -100,10 +98,7 @@ struct State {
 
 impl Rule {
     fn relays(self) -> bool {
-        !matches!(
-            self,
-            Self::LeaderOnly | Self::PeersConfirm | Self::PeersPromise
-        )
+        !matches!(self, Self::PeersConfirm | Self::PeersPromise)
     }
 }
 
@@ -115,7 +110,7 @@ impl State {
         match step {
             Step::Tick | Step::Rejoin(_) | Step::ReelectLeader => true,
             Step::Probe => self.confirmed < LEASE,
-            Step::Ask => rule != Rule::LeaderOnly && has_followers,
+            Step::Ask => has_followers,
             Step::Answer => matches!(self.request, Some((_, false))) && has_followers,
             Step::Accept => {
                 matches!(self.request, Some((_, true)))
@@ -283,16 +278,13 @@ fn is_expired_early(state: &State) -> bool {
 
 #[test]
 fn implemented_rules_expire_sessions_but_never_early() {
-    for rule in [Rule::LeaderOnly, Rule::Relay] {
-        assert_eq!(find_run(rule, is_expired_early), None, "{rule:?}");
-        assert!(find_run(rule, |state| state.expiry == Expiry::Committed).is_some());
-    }
+    assert_eq!(find_run(Rule::Relay, is_expired_early), None);
+    assert!(find_run(Rule::Relay, |state| state.expiry == Expiry::Committed).is_some());
 }
 
 #[test]
-fn only_relaying_keeps_a_client_while_the_leader_is_silent() {
+fn relaying_keeps_a_client_while_the_leader_is_silent() {
     let is_served = |state: &State| state.silence == TIMEOUT && state.confirmed == 0;
-    assert_eq!(find_run(Rule::LeaderOnly, is_served), None);
     assert!(find_run(Rule::Relay, is_served).is_some());
 }
 
