@@ -101,7 +101,6 @@ pub enum EventKind {
         timeout_ms: Option<i32>,
     },
     Refused {
-        /// Oxkeeper 0.5 names the reason only in the message.
         reason: Option<RefusalReason>,
     },
     /// An event of a later release.

@@ -38,14 +38,10 @@ pub struct ConnectionReport {
     pub recent: Vec<RecentEntry>,
     /// The last distinct failures, oldest first.
     pub failures: Vec<FailureReport>,
-    /// `None` if the member runs Oxkeeper 0.6.
-    #[serde(default)]
     pub traffic: Option<Traffic>,
     /// The users that the client has authenticated as, each as `scheme:name`.
-    #[serde(default)]
     pub users: Vec<String>,
     /// Whether the connection has ended with a closeSession.
-    #[serde(default)]
     pub is_session_closed: bool,
 }
 
@@ -69,7 +65,6 @@ pub struct RecentEntry {
     /// The name of the result code or of the event's type, or `None` if there is no response yet.
     pub result: Option<String>,
     /// The size of the response, as `jute.maxbuffer` counts it.
-    #[serde(default)]
     pub response_bytes: Option<u32>,
 }
 
@@ -90,13 +85,10 @@ pub struct FailureReport {
     /// The session whose ephemeral znode was in the way of a create.
     pub owner: Option<String>,
     /// The reason for `NoAuth`.
-    #[serde(default)]
     pub denial: Option<DenialReason>,
     /// The size of a request that has closed the connection because it exceeds `jute.maxbuffer`.
-    #[serde(default)]
     pub request_bytes: Option<u32>,
     /// The code of an unsupported operation.
-    #[serde(default)]
     pub operation_code: Option<i32>,
 }
 

@@ -87,7 +87,6 @@ pub(super) struct MemberClients {
     sessions: BTreeSet<i64>,
     dropped_until_ms: Option<i64>,
     /// The same for the sessions that their clients have closed.
-    #[serde(default)]
     closed_dropped_until_ms: Option<i64>,
 }
 

@@ -42,7 +42,7 @@ impl ClusterService {
 }
 
 fn describe_failure(error: &MemberError) -> String {
-    const NO_RECORD: &str = "keeps no event record (Apache ZooKeeper, or Oxkeeper 0.4 or earlier)";
+    const NO_RECORD: &str = "keeps no event record (Apache ZooKeeper)";
     if error.is_unsupported() {
         NO_RECORD.to_owned()
     } else {

@@ -41,7 +41,6 @@ pub enum Recipe {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LockQueue {
     pub path: String,
-    #[serde(default)]
     pub recipe: Recipe,
     pub contenders: Vec<Contender>,
     /// The number of contenders, which may exceed the number listed.
@@ -49,7 +48,6 @@ pub struct LockQueue {
     /// The members whose clients are missing from the result, and why.
     pub missing: Vec<String>,
     /// Whether the clients were left out because the caller may not see them.
-    #[serde(default)]
     pub redacted: bool,
 }
 
@@ -59,7 +57,6 @@ pub struct Contender {
     /// The name of the contender's znode.
     pub name: String,
     /// The path of its parent, if that differs from the requested path.
-    #[serde(default)]
     pub parent: Option<String>,
     pub holds: bool,
     /// The owning session, or `None` if the znode is not ephemeral or the caller may not read it.

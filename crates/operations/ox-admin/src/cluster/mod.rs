@@ -107,9 +107,7 @@ impl MemberError {
 
     fn describe_missing_requests(&self) -> String {
         if self.is_unsupported() {
-            "does not report its clients' requests and watches (Apache ZooKeeper, or Oxkeeper 0.5 or \
-             earlier)"
-                .to_owned()
+            "does not report its clients' requests and watches (Apache ZooKeeper)".to_owned()
         } else {
             format!("did not answer: {self}")
         }

@@ -33,10 +33,8 @@ pub struct SessionSummary {
     pub timeout_ms: i32,
     pub ephemerals: usize,
     /// The users that the client has authenticated as, each as `scheme:name`.
-    #[serde(default)]
     pub users: Vec<String>,
     /// The session's share of `zk_watch_count`, if its member reports that.
-    #[serde(default)]
     pub watch_count: Option<usize>,
 }
 
@@ -60,7 +58,6 @@ pub(super) struct Connection {
     timeout_ms: i32,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     users: Vec<String>,
-    #[serde(default)]
     watch_count: Option<usize>,
 }
 

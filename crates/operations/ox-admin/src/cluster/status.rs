@@ -12,8 +12,7 @@ use crate::address::{is_wildcard, reachable_address};
 /// The lag, in transactions, above which a member is degraded.
 const MAX_HEALTHY_LAG: i64 = 10_000;
 
-/// The problem of an empty voter that may not start a new ensemble. Older releases report and recognize
-/// only this text.
+/// The problem of an empty voter that may not start a new ensemble.
 const UNINITIALIZED: &str = "has no data, and cannot vote because db.autocreate is false. \
     Check its volume. Only for a new ensemble, create the file \"initialize\" in dataDir and restart";
 
@@ -94,10 +93,10 @@ pub struct MemberStatus {
     pub alarms: Vec<String>,
     /// Everything that needs attention, including the alarms.
     pub problems: Vec<String>,
-    /// Read it with [`Self::data_fault`], which also covers older members.
+    /// Present if the member is fenced or recovering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_fault: Option<DataFault>,
-    /// Read it with [`Self::is_uninitialized`], which also covers older members.
+    /// Whether `db.autocreate=false` keeps the member from voting.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uninitialized: bool,
     /// What has raised the files alarm, if it is active.
@@ -113,18 +112,6 @@ pub struct MemberStatus {
 pub struct DataFault {
     pub state: String,
     pub reason: String,
-}
-
-impl DataFault {
-    /// Parses the problem that a member of 0.5 or earlier reports instead of the field.
-    fn from_older_member(problem: &str) -> Option<Self> {
-        let fault = problem.strip_prefix("data is ")?.strip_suffix(')')?;
-        let (state, reason) = fault.split_once(" (")?;
-        Some(Self {
-            state: state.to_owned(),
-            reason: reason.to_owned(),
-        })
-    }
 }
 
 /// The status of an ensemble or a standalone server.
@@ -197,9 +184,7 @@ impl MemberStatus {
 
     /// Returns the data state and its reason, if the member reports being fenced or recovering.
     pub fn data_fault(&self) -> Option<DataFault> {
-        let mut problems = self.problems.iter();
-        let older = || problems.find_map(|problem| DataFault::from_older_member(problem));
-        self.data_fault.clone().or_else(older)
+        self.data_fault.clone()
     }
 
     pub(super) fn add_files_alarm(&mut self, fault: &str) {
@@ -217,7 +202,7 @@ impl MemberStatus {
 
     /// Returns whether the member reports that `db.autocreate=false` keeps it from voting.
     pub fn is_uninitialized(&self) -> bool {
-        self.uninitialized || self.problems.iter().any(|problem| problem == UNINITIALIZED)
+        self.uninitialized
     }
 
     /// Returns whether the member was assessed as healthy or degraded.
@@ -437,23 +422,6 @@ mod tests {
                 member.console_url.unwrap(),
                 format!("http://{expected}/console/")
             );
-        }
-    }
-
-    #[test]
-    fn faults_are_read_from_fields_or_from_an_older_members_problems() {
-        let mut member = MemberStatus::default();
-        assert!(member.data_fault().is_none() && !member.is_uninitialized());
-        member.add_data_fault("fenced", "other_cluster");
-        member.mark_as_uninitialized();
-        let older = MemberStatus {
-            problems: std::mem::take(&mut member.problems),
-            ..MemberStatus::default()
-        };
-        for member in [member, older] {
-            let DataFault { state, reason } = member.data_fault().unwrap();
-            assert_eq!([state, reason], ["fenced", "other_cluster"]);
-            assert!(member.is_uninitialized());
         }
     }
 

@@ -41,12 +41,10 @@ pub struct ClientActivity {
     pub member: Option<i64>,
     pub requests_per_second: f64,
     /// The bytes received and sent.
-    #[serde(default)]
     pub bytes_per_second: f64,
     pub outstanding: usize,
     pub last_operation: Option<String>,
     /// The users that the client has authenticated as, each as `scheme:name`.
-    #[serde(default)]
     pub users: Vec<String>,
 }
 
@@ -57,10 +55,8 @@ pub struct HostActivity {
     pub connections: usize,
     pub requests_per_second: f64,
     /// The number of connections that closed during the sample. `connections` excludes them.
-    #[serde(default)]
     pub closed_connections: usize,
     /// The bytes received and sent.
-    #[serde(default)]
     pub bytes_per_second: f64,
 }
 

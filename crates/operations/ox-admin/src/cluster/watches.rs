@@ -19,17 +19,13 @@ const PATH_PREFIX_BYTES: usize = 4;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct WatchedPaths {
     pub paths: BTreeSet<String>,
-    /// The kinds of watch on each of `paths`. Release 0.4 reports none.
-    #[serde(default)]
+    /// The kinds of watch on each of `paths`.
     pub kinds: Vec<Vec<String>>,
     /// The number of watched paths, which may exceed the number listed.
     pub total: usize,
-    /// The size of all watched paths, as a client sends them when it reconnects. Release 0.5 reports
-    /// none.
-    #[serde(default)]
+    /// The size of all watched paths, as a client sends them when it reconnects.
     pub bytes: usize,
     /// Whether `total` and `bytes` are extrapolated from a sample.
-    #[serde(default)]
     pub is_estimate: bool,
 }
 

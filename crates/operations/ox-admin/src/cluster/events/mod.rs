@@ -58,13 +58,8 @@ pub struct RecordSummary {
     pub omitted_until_ms: Option<i64>,
     /// How far the member's clock is at least ahead. Its times have been corrected by this.
     pub clock_offset_ms: i64,
-    /// Whether this member or the one that was asked runs Oxkeeper 0.5, which counts no lost connections.
-    #[serde(default = "lacks_losses_if_absent")]
+    /// Always false. Oxkeeper 0.7 takes a missing field for true.
     pub lacks_losses: bool,
-}
-
-fn lacks_losses_if_absent() -> bool {
-    true
 }
 
 /// The time and the address of each session's latest connection.
@@ -89,7 +84,7 @@ impl ClusterService {
                     omitted_until_ms: record
                         .omitted_until_ms
                         .filter(|until| since_ms <= *until && !record.summarizes_all),
-                    lacks_losses: query.is_unfiltered() && record.losses.is_none(),
+                    lacks_losses: false,
                 }),
                 Err(error) => timeline.missing.push(describe_missing(*member, error)),
             }

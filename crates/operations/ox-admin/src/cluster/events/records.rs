@@ -28,11 +28,11 @@ pub(crate) struct MemberRecord {
     pub(super) omitted: Vec<OmittedSeries>,
     /// When the oldest open connection that matches the query was accepted.
     pub(super) connected_since_ms: Option<i64>,
-    /// Whether `omitted` covers all events that did not fit. Oxkeeper 0.6 ignores both fields.
+    /// Whether `omitted` covers all events that did not fit.
     pub(super) summarizes_all: bool,
     /// The time of the newest matching event that did not fit.
     pub(super) omitted_until_ms: Option<i64>,
-    /// The lost connections, if the query has no filter. Oxkeeper 0.5 does not report them.
+    /// The lost connections, if the query has no filter.
     pub(super) losses: Option<Vec<HostLosses>>,
 }
 

@@ -54,7 +54,7 @@
  * @typedef {{observations: string[], causes: Cause[], loss_causes?: Cause[]}} Diagnosis
  * @typedef {{
  *   member: number | null, ensemble_since_ms: number, expiries_since_ms: number, sessions_since_ms: number,
- *   omitted_until_ms: number | null, lacks_losses?: boolean,
+ *   omitted_until_ms: number | null,
  * }} EventRecord
  * @typedef {{
  *   events: {

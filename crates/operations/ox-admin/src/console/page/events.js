@@ -67,8 +67,6 @@ export function timeline({ events, elections, records, missing }) {
     rows.length < entries.length && make("p", { class: "soft" }, `Showing the newest ${count(rows.length)}.`),
     make("h2", {}, "Recorded since"),
     table(["Server", "Ensemble events", "Expiries", "Other session events"], records.map(reach)),
-    records.some((record) => record.lacks_losses) &&
-      make("p", { class: "soft" }, "Members that run Oxkeeper 0.5 record no slow periods, and show lost connections only with a filter."),
     records.some((record) => record.omitted_until_ms !== null) &&
       make("p", { class: "soft" }, "Some older events are left out. Filter by session or client to see them."),
   ];
