@@ -57,14 +57,7 @@ impl EnvFiles {
         };
         let config = Path::new(config);
         let loaded_for = variables.value_or_empty(EnvironmentVariables::LOADED_FOR);
-        // The scripts of 0.2 and earlier export these, even if they are empty.
-        let mut exported = FLAG_VARIABLES.iter().chain(&["ZOOCFGDIR", "ZOO_LOG_DIR"]);
-        let is_loaded = if loaded_for.is_empty() {
-            exported.all(|name| std::env::var_os(name).is_some())
-        } else {
-            is_same_file(loaded_for.as_ref(), config)
-        };
-        if is_loaded || !config.is_file() {
+        if is_same_file(loaded_for.as_ref(), config) || !config.is_file() {
             return Self::default();
         }
         let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
