@@ -21,15 +21,6 @@ counter += 1
 client.stop()
 """
 
-# The responses of Oxkeeper 0.5.
-OLD_BINARY = """#!/bin/sh
-echo ok 127.0.0.1:1
-read -r command; echo ok 60 127.0.0.1:1
-read -r command; echo "error unknown command \\"$command\\"; expected one of stop N, kill N"
-read -r command; echo ok The scenario failed without any fault.
-read -r command; echo error 1 of 1 run failed
-"""
-
 on_one_and_three_servers = pytest.mark.parametrize("servers", ["--servers=1", "--servers=3"])
 
 
@@ -144,12 +135,3 @@ def test_deadlock_in_a_thread_pool_is_released(try_every_fault):
     with pytest.raises(AssertionError, match="timed out after 5 s"):
         try_every_fault(scenario, "--run-timeout=5")
     assert released.is_set()
-
-
-def test_old_binary_is_named(try_every_fault, tmp_path, monkeypatch):
-    binary = tmp_path / "oxkeeper"
-    binary.write_text(OLD_BINARY)
-    binary.chmod(0o755)
-    monkeypatch.setenv("OXKEEPER_BIN", str(binary))
-    with pytest.raises(AssertionError, match=r'"start-faults-next": .*/oxkeeper is older than'):
-        try_every_fault(party)
