@@ -131,7 +131,7 @@ containerPorts:
   election: 3888
   adminServer: 8080
   metrics: 9141
-  # Oxkeeper only: ignored by all images except version 0.1.
+  # Oxkeeper only: has no effect.
   scaling: 3889
 
 service:

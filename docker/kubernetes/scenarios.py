@@ -181,16 +181,13 @@ def partial_rollback(release, workload):
 
 def upgrade_single_replica(release, workload):
     """Upgrades a single server, rolls back, upgrades again, and scales."""
-    (pod,) = release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous")
+    release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous")
     workload.start(release)
     release.upgrade(image={"tag": "current"})
     workload.await_progress()
     release.helm("rollback", 1)
     release.await_ready()
     workload.await_progress()
-    # Only pods of 0.1 declare this port. They cannot add newer pods.
-    if any(port["name"] == "scaling" for port in pod["spec"]["containers"][0]["ports"]):
-        expect_refusal("scale afterwards", lambda: release.upgrade(image={"tag": "current"}, replicaCount=3))
     release.upgrade(image={"tag": "current"})
     release.scale(3)
     await_members(release, 3)

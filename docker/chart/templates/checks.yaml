@@ -103,11 +103,6 @@
   {{- if and $isOurs $running (ne $running $replicas) }}
     {{- with lookup "v1" "Pod" $namespace (print $name "-0") }}
       {{- $isOurs = toJson .spec.containers | contains "--scaling-port=" }}
-      {{- /* Pods of Oxkeeper 0.1 declare this port, and cannot add or remove newer pods. */}}
-      {{- $server := first .spec.containers }}
-      {{- if and (toJson $server.ports | contains `"name":"scaling"`) (ne $server.image (include "oxkeeper.image" $)) }}
-        {{- fail (printf "%s runs an earlier release: change the image with replicaCount=%d, and scale afterwards" $name $running) }}
-      {{- end }}
     {{- end }}
   {{- end }}
   {{- if and (not $isOurs) $running (ne $running $replicas) }}

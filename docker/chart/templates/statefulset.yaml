@@ -14,11 +14,10 @@ spec:
   replicas: {{ int .Values.replicaCount }}
   podManagementPolicy: Parallel
   updateStrategy: {{ toJson .Values.updateStrategy }}
-  {{- /* Apache ZooKeeper and Oxkeeper 0.1 find a replaced pod only through DNS. Pod 0 is replaced last. */}}
+  {{- /* Apache ZooKeeper finds a replaced pod only through DNS. Pod 0 is replaced last. */}}
   {{- with lookup "v1" "Pod" (include "oxkeeper.namespace" .) (print $name "-0") }}
-  {{- $containers := toJson .spec.containers }}
-  {{- $isCurrent := and (contains "--scaling-port=" $containers) (not (contains `"name":"scaling"` $containers)) }}
-  {{- if and (gt (int $.Values.replicaCount) 1) (not $isCurrent) }}
+  {{- $isOurs := toJson .spec.containers | contains "--scaling-port=" }}
+  {{- if and (gt (int $.Values.replicaCount) 1) (not $isOurs) }}
   # Lets the cached DNS answers for each new pod expire before the next one is replaced.
   minReadySeconds: 30
   {{- end }}
@@ -67,7 +66,7 @@ spec:
             - --replicas=/chart/replicas
             - --first-id={{ int .Values.minServerId }}
             - --server-ports={{ $ports.follower }}:{{ $ports.election }}
-            {{- /* Only the image of Oxkeeper 0.1 listens on this port. */}}
+            {{- /* The server ignores this flag. The chart recognizes its own pods by it. */}}
             - --scaling-port={{ $ports.scaling }}
             - --volume=/bitnami/zookeeper
             - {{ print "--data-dir=" ($persistence.dataDir | default ".") | quote }}
