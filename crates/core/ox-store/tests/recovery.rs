@@ -154,13 +154,6 @@ fn member_is_recovering_until_its_newest_log_is_restored() {
             (data.metadata.state, data.acked_up_to),
             (MISSING_LOG_STATE, Some(FIRST_ZXID))
         );
-        assert!(
-            server
-                .open_data_dirs()
-                .snap
-                .join("oxkeeper.incomplete")
-                .exists()
-        );
         server
             .open_store()
             .with_last_zxid(Zxid::ZERO)
@@ -169,13 +162,6 @@ fn member_is_recovering_until_its_newest_log_is_restored() {
     }
     fs::rename(&kept, &log).unwrap();
     assert_eq!(server.load_data_state(), DataState::Healthy);
-    assert!(
-        !server
-            .open_data_dirs()
-            .snap
-            .join("oxkeeper.incomplete")
-            .exists()
-    );
 }
 
 #[test]

@@ -208,10 +208,8 @@ fn corrupt_history_is_quarantined_and_member_cannot_vote_until_it_is_replaced() 
         [
             "acceptedEpoch",
             "currentEpoch",
-            "oxkeeper.incomplete",
             "oxkeeper.meta",
             "oxkeeper.quarantine",
-            "oxkeeper.repairing",
         ]
     );
     for name in [

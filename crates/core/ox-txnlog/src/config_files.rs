@@ -18,7 +18,7 @@ use ox_proto::{EnsembleConfig, ServerId, properties};
 
 use crate::disk::{Disk, OpenMode};
 
-/// Starts each line of the base. Apache ZooKeeper and Oxkeeper 0.2 skip it as a comment.
+/// Starts each line of the base. Apache ZooKeeper skips it as a comment.
 const BASE_PREFIX: &str = "#base ";
 
 /// The contents of `zoo.cfg.dynamic.next` or of a fallback file.

@@ -1,7 +1,7 @@
 //! The lock that gives one server exclusive use of the data directories.
 //!
 //! Both the directories and a file in each are locked. Cleaners delete the file, which is never
-//! modified. It is the only lock that Oxkeeper 0.6 and earlier take, and that NFS supports.
+//! modified. It is the only lock that NFS supports.
 
 use std::any::Any;
 use std::io;

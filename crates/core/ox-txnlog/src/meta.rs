@@ -60,8 +60,8 @@ pub struct StoredMetadata {
     pub restored: Option<Zxid>,
 }
 
-/// Reads the metadata of a data directory. If an earlier release was the last to use the directory,
-/// the legacy metadata files are read instead.
+/// Reads the metadata of a data directory. The legacy metadata files are read instead if Oxkeeper 0.1
+/// was the last to use the directory, or if it is an unpacked backup.
 pub fn read(dirs: &DataDirs) -> Result<StoredMetadata, IoFailure> {
     let path = dirs.snap.join(METADATA_FILE_NAME);
     let current = read_text(dirs.disk(), &path)?.map(|text| MetadataRecord::parse(&text));
@@ -95,19 +95,18 @@ pub fn write(
     write_record(dirs, &record, metadata.state)
 }
 
-/// Durably stores `record`. Also writes the legacy marker files that convey `state` to
-/// release 0.1. Unchanged files are not rewritten, and a corrupt file is left
-/// for the operator to inspect.
+/// Durably stores `record`, and then deletes the legacy metadata files and the restore marker. An
+/// unchanged file is not rewritten, and corrupt metadata is left for the operator to inspect.
 pub fn write_record(
     dirs: &DataDirs,
     record: &MetadataRecord,
-    state: DataState,
+    _state: DataState,
 ) -> Result<(), IoFailure> {
-    if record.metadata.state != CORRUPT_STATE {
-        write_or_delete_file(dirs, METADATA_FILE_NAME, Some(&record.to_file_content()))?;
-        legacy::write_cluster_file(dirs, record.metadata)?;
+    if record.metadata.state == CORRUPT_STATE {
+        return Ok(());
     }
-    legacy::write_legacy_marker_files(dirs, state)
+    write_or_delete_file(dirs, METADATA_FILE_NAME, Some(&record.to_file_content()))?;
+    legacy::delete_files(dirs)
 }
 
 /// Creates the file that [`record_shutdown`] needs.

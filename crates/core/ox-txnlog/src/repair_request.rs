@@ -1,8 +1,8 @@
 //! `oxkeeper.repair-request`: makes a normal start behave like one with `--repair-from-peers`.
 //!
 //! The first line holds the creation time in Unix seconds and the file's own inode number. The
-//! second identifies the file where a restart renumbers inodes, as gVisor does. Apache ZooKeeper and
-//! Oxkeeper 0.2 ignore the file.
+//! second identifies the file where a restart renumbers inodes, as gVisor does. Apache ZooKeeper
+//! ignores the file.
 //!
 //! Invariant: an expired or copied request has no effect, because the member may by then hold the
 //! only intact data.
@@ -18,7 +18,7 @@ use crate::{Disk, IoContext, IoFailure, RealDisk};
 
 const FILE_NAME: &str = "oxkeeper.repair-request";
 const MAX_FILE_BYTES: u64 = 256;
-/// Oxkeeper 0.3 reads only this many bytes, and rejects any further field in them.
+/// The length to which the first line is padded.
 const FIRST_LINE_BYTES: usize = 64;
 const LIFETIME: Duration = Duration::from_secs(3600);
 

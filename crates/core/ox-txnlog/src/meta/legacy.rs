@@ -1,7 +1,7 @@
-//! The side files of release 0.1: migration from them, and mirrors for a rollback.
+//! Reads and deletes the metadata files of Oxkeeper 0.1, whose format backups also use.
 //!
-//! A mirror has a signature line that those releases ignore and never write. An unsigned file therefore
-//! shows that one of them has used the directory after `oxkeeper.meta` was written.
+//! Oxkeeper 0.2 to 0.7 keep copies of `oxkeeper.meta` in these files, with a signature line that 0.1
+//! never writes. An unsigned file is therefore newer than `oxkeeper.meta`, and overrides it.
 
 use ox_proto::{
     ClusterId, DataDirMetadata, DataLossKind, DataState, FenceReason, RecoveryCommand,
@@ -16,16 +16,13 @@ use crate::error::IoFailure;
 use crate::{DataDirs, RESTORE_MARKER_FILE};
 
 const CLUSTER_FILE: &str = "oxkeeper.ensemble";
-/// The name of the marker file that prevents a server running Oxkeeper
-/// 0.1 from being elected leader or starting standalone.
+/// Marks a directory whose newest log is missing.
 const INCOMPLETE_FILE: &str = "oxkeeper.incomplete";
-/// The name of the marker file that makes a server running Oxkeeper
-/// 0.1 quarantine its data and start without voting.
+/// Marks an unfinished repair from peers.
 const REPAIRING_FILE: &str = "oxkeeper.repairing";
 const STOPPED_FILE: &str = "oxkeeper.stopped";
 
-/// The key of the line that marks a legacy metadata file as written by the current release. The
-/// line's value is the recovery state of the data.
+/// The key of the signature line. Its value is the recovery state of the data, or empty.
 const SIGNATURE_KEY: &str = "mirror";
 
 /// The content of the metadata files used by earlier releases.
@@ -133,50 +130,28 @@ fn cluster_id(text: &str) -> Option<ClusterId> {
     })
 }
 
-fn format_signature_line(state: DataState) -> String {
-    let (name, reason) = state.state_and_reason_labels();
-    format!("{SIGNATURE_KEY}={name} {reason}\n")
-}
-
-/// Writes the cluster ID and the point at which the history diverged, if any, in the format that
-/// earlier releases read.
-pub(super) fn write_cluster_file(
-    dirs: &DataDirs,
-    metadata: DataDirMetadata,
-) -> Result<(), IoFailure> {
-    let DataDirMetadata { lineage, state, .. } = metadata;
-    let ClusterId { ensemble, branch } = lineage.cluster;
-    let is_refused = state == DataState::Unverified;
-    let mut text =
-        format!("ensemble={ensemble:016x}\nbranch={branch:016x}\nrefused={is_refused}\n");
-    // Release 0.1 recognizes a server that has always been standalone by its epoch.
-    let is_fork =
-        |fork: &UnreplicatedRange| state == DataState::Forked && fork.tip.zxid.epoch() > 0;
-    let fork = lineage.fork.filter(is_fork);
-    if let Some(UnreplicatedRange { since, .. }) = fork {
-        text += &format!("alone={:016x}\n", since.0);
-    }
-    text += &format_signature_line(state);
-    let is_needed = lineage.cluster.is_assigned() || fork.is_some() || is_refused;
+/// Deletes the legacy files and the restore marker. `oxkeeper.meta` must be durable.
+///
+/// While any file overrides `oxkeeper.meta`, the metadata is derived from all of them, so a crash
+/// must not leave only some. They are therefore signed first, which does not change their values.
+/// The zxid of a clean shutdown is the exception: it cannot be signed, and is safe to lose.
+pub(super) fn delete_files(dirs: &DataDirs) -> Result<(), IoFailure> {
     write_or_delete_file(dirs, STOPPED_FILE, None)?;
-    write_or_delete_file(dirs, CLUSTER_FILE, is_needed.then_some(&text))
-}
-
-/// Writes the marker files that prevent Oxkeeper 0.1 from using
-/// data that is incomplete or requires operator intervention. Removes the marker files that no
-/// longer apply.
-pub(super) fn write_legacy_marker_files(
-    dirs: &DataDirs,
-    state: DataState,
-) -> Result<(), IoFailure> {
-    let signature = format_signature_line(state);
-    let incomplete = format!("log.1\nrefilling\n{signature}");
-    let has_no_vote = !state.is_complete() && state != DataState::Recovering(DataLossKind::Log);
-    write_or_delete_file(
-        dirs,
-        INCOMPLETE_FILE,
-        (!state.is_complete()).then_some(&incomplete),
-    )?;
-    write_or_delete_file(dirs, REPAIRING_FILE, has_no_vote.then_some(&signature))?;
-    write_or_delete_file(dirs, RESTORE_MARKER_FILE, None)
+    let mut signed = Vec::new();
+    for name in [CLUSTER_FILE, INCOMPLETE_FILE, REPAIRING_FILE] {
+        let Some(text) = read_text(dirs.disk(), &dirs.snap.join(name))? else {
+            continue;
+        };
+        if find_value_by_key(&text, SIGNATURE_KEY).is_none() {
+            let mut text: String = text.lines().flat_map(|line| [line, "\n"]).collect();
+            text += &format!("{SIGNATURE_KEY}=\n");
+            write_or_delete_file(dirs, name, Some(&text))?;
+        }
+        signed.push(name);
+    }
+    write_or_delete_file(dirs, RESTORE_MARKER_FILE, None)?;
+    for name in signed {
+        write_or_delete_file(dirs, name, None)?;
+    }
+    Ok(())
 }

@@ -1,9 +1,14 @@
-use std::fs;
+use std::any::Any;
+use std::ffi::OsString;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicIsize, Ordering};
+use std::{fs, io};
 
 use ox_proto::{DataLossKind, RecoveryCommand};
 
 use super::*;
 use crate::testing::TestDir;
+use crate::{DiskFile, RealDisk};
 
 fn build_metadata_record(state: DataState) -> MetadataRecord {
     let tip = LastZxidAndDigest {
@@ -34,7 +39,15 @@ fn read_data_state(test_dir: &TestDir) -> DataState {
     read(&test_dir.dirs).unwrap().record.metadata.state
 }
 
+fn list_files(test_dir: &TestDir) -> Vec<OsString> {
+    test_dir.dirs.disk().list(&test_dir.dirs.snap).unwrap()
+}
+
 const LEGACY_CLUSTER_FILE_CONTENT: &str = "ensemble=00000000000000aa\nbranch=0000000000000000\n";
+
+/// The copy of the cluster ID that Oxkeeper 0.2 to 0.7 write.
+const SIGNED_CLUSTER_FILE: &str =
+    "ensemble=00000000000000bb\nbranch=0000000000000000\nrefused=false\nmirror=healthy none\n";
 
 #[test]
 fn shutdown_is_recorded_without_adding_a_name_to_the_directory() {
@@ -57,7 +70,7 @@ fn shutdown_is_recorded_without_adding_a_name_to_the_directory() {
 }
 
 #[test]
-fn every_state_round_trips_with_the_markers_that_it_needs() {
+fn every_state_round_trips_in_one_file() {
     for state in DataState::ALL.into_iter().filter(|&it| it != CORRUPT_STATE) {
         let test_dir = TestDir::new();
         write_record(&test_dir.dirs, &build_metadata_record(state), state).unwrap();
@@ -65,19 +78,7 @@ fn every_state_round_trips_with_the_markers_that_it_needs() {
             read(&test_dir.dirs).unwrap().record,
             build_metadata_record(state)
         );
-        let exists = |name| test_dir.dirs.snap.join(name).exists();
-        assert_eq!(exists("oxkeeper.incomplete"), !state.is_complete());
-        let has_no_vote = matches!(
-            state,
-            DataState::Fenced(_) | DataState::Recovering(DataLossKind::All)
-        );
-        assert_eq!(exists("oxkeeper.repairing"), has_no_vote);
-        // Deleting the file does not lift a fence.
-        fs::remove_file(test_dir.dirs.snap.join(METADATA_FILE_NAME)).unwrap();
-        assert_eq!(
-            read_data_state(&test_dir).is_complete(),
-            state.is_complete()
-        );
+        assert_eq!(list_files(&test_dir), [METADATA_FILE_NAME]);
     }
 }
 
@@ -171,10 +172,15 @@ fn files_of_the_previous_release_override_older_metadata() {
         let test_dir = TestDir::new();
         let stale = DataState::Authoritative(RecoveryCommand::Recover);
         write_record(&test_dir.dirs, &build_metadata_record(stale), stale).unwrap();
+        fs::write(
+            test_dir.dirs.snap.join("oxkeeper.ensemble"),
+            SIGNED_CLUSTER_FILE,
+        )
+        .unwrap();
         fs::write(test_dir.dirs.snap.join(format!("oxkeeper.{name}")), &text).unwrap();
         let migrated = read(&test_dir.dirs).unwrap().record;
         assert_eq!(migrated.metadata.state, expected, "{name}: {text}");
-        let cluster = if name == "ensemble" { 0xaa } else { u64::MAX };
+        let cluster = if name == "ensemble" { 0xaa } else { 0xbb };
         assert_eq!(migrated.metadata.lineage.cluster, ClusterId::new(cluster));
         // Once the result is stored, the old files no longer count.
         write_record(&test_dir.dirs, &build_metadata_record(stale), stale).unwrap();
@@ -182,5 +188,103 @@ fn files_of_the_previous_release_override_older_metadata() {
             read(&test_dir.dirs).unwrap().record,
             build_metadata_record(stale)
         );
+    }
+}
+
+/// A disk that fails after a number of renames and deletions.
+#[derive(Debug)]
+struct FailingDisk {
+    changes_left: AtomicIsize,
+}
+
+impl FailingDisk {
+    fn count_change(&self) -> io::Result<()> {
+        if self.changes_left.fetch_sub(1, Ordering::Relaxed) > 0 {
+            Ok(())
+        } else {
+            Err(io::Error::other("crashed"))
+        }
+    }
+}
+
+impl Disk for FailingDisk {
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
+        RealDisk.list(dir)
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        RealDisk.is_dir(path)
+    }
+
+    fn create_dirs(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dirs(dir)
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
+        RealDisk.open(path, mode)
+    }
+
+    fn length(&self, path: &Path) -> io::Result<u64> {
+        RealDisk.length(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.count_change()?;
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.count_change()?;
+        RealDisk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Any + Send + Sync>>> {
+        RealDisk.lock(path)
+    }
+}
+
+#[test]
+fn crash_while_legacy_files_are_deleted_leaves_the_old_or_the_new_metadata() {
+    let forked = format!("{LEGACY_CLUSTER_FILE_CONTENT}alone=0000000100000005\n");
+    let fenced = "mirror=fenced digest_mismatch\n";
+    let directories: [&[(&str, &str)]; 5] = [
+        &[("ensemble", &forked), ("stopped", "0000000100000007\n")],
+        &[("ensemble", &forked), ("incomplete", "log.100000001")],
+        &[("ensemble", &forked), ("incomplete", ""), ("repairing", "")],
+        &[
+            ("ensemble", LEGACY_CLUSTER_FILE_CONTENT),
+            ("restored", "0x5\n"),
+        ],
+        &[("ensemble", SIGNED_CLUSTER_FILE), ("repairing", fenced)],
+    ];
+    let record = build_metadata_record(DataState::Unverified);
+    for files in directories {
+        for changes in 0.. {
+            let test_dir = TestDir::new();
+            for (name, text) in files {
+                fs::write(test_dir.dirs.snap.join(format!("oxkeeper.{name}")), text).unwrap();
+            }
+            let old = read(&test_dir.dirs).unwrap().record.metadata;
+            let disk = Arc::new(FailingDisk {
+                changes_left: AtomicIsize::new(changes),
+            });
+            let root = test_dir.dirs.snap.parent().unwrap();
+            let failing = DataDirs::open_on_disk(disk, root, root, false).unwrap();
+            let has_crashed = write(&failing, record.metadata, None).is_err();
+            let found = read(&test_dir.dirs).unwrap().record.metadata;
+            assert!(
+                found == record.metadata || has_crashed && found == old,
+                "{files:?} after {changes} changes: {found:?}"
+            );
+            write(&test_dir.dirs, record.metadata, None).unwrap();
+            assert_eq!(list_files(&test_dir), [METADATA_FILE_NAME], "{files:?}");
+            if !has_crashed {
+                break;
+            }
+        }
     }
 }

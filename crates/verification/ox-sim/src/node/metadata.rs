@@ -19,11 +19,8 @@ pub(crate) fn metadata_path() -> PathBuf {
         .join(meta::METADATA_FILE_NAME)
 }
 
-/// Returns whether a file is `oxkeeper.meta`, or the cluster ID file that is kept for compatibility
-/// with the previous release.
 pub(crate) fn is_metadata(path: &Path) -> bool {
-    let is_named = path.ends_with(meta::METADATA_FILE_NAME) || path.ends_with("oxkeeper.ensemble");
-    is_named && !is_quarantined(path)
+    path.ends_with(meta::METADATA_FILE_NAME) && !is_quarantined(path)
 }
 
 pub(crate) fn is_quarantined(path: &Path) -> bool {
