@@ -156,9 +156,9 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commits of 0.1 to 0.7, from which a running ensemble can be upgraded, and to which it can be rolled back.
+# The commit of 0.7, from which a running ensemble can be upgraded, and to which it can be rolled back.
 LATEST_RELEASE := dad2673d
-RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94 7230e353 846bc300 $(LATEST_RELEASE)
+RELEASES := $(LATEST_RELEASE)
 # The packages and the chart are upgraded from this release.
 PREVIOUS := $(lastword $(RELEASES))
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
@@ -178,7 +178,7 @@ compat-commands: test-programs $(TARGET)/oxkeeper-$(LATEST_RELEASE) ## compare e
 .PHONY: compat-upgrade
 compat-upgrade: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-upgrade: $(if $(filter $(LATEST_RELEASE),$(RELEASES)),compat-commands)
-compat-upgrade: test-programs fetch $(RELEASED_BINS) ## run compat-commands, and test rolling upgrades from earlier releases under load, and rollbacks; RELEASES=<commits>
+compat-upgrade: test-programs fetch $(RELEASED_BINS) ## run compat-commands, and test rolling upgrades from the previous release under load, and rollbacks; RELEASES=<commits>
 	for binary in $(RELEASED_BINS); do \
 	    echo "upgrading from $$binary"; \
 	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \

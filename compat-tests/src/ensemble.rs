@@ -491,12 +491,11 @@ impl Ensemble {
         ox_launch::parse_zxid(&self.send_four_letter_word(sid, "srvr"))
     }
 
-    /// Waits until every member has stored the cluster ID in both of its metadata files.
+    /// Waits until every member has stored the cluster ID.
     #[track_caller]
     pub fn wait_for_cluster_id(&self) {
         for sid in self.server_ids() {
-            let id_file = self.data_dir(sid).join("oxkeeper.ensemble");
-            wait_for("the cluster ID", || id_file.exists().then_some(()));
+            wait_for_stored_cluster_id(&self.data_dir(sid));
         }
     }
 
@@ -690,6 +689,15 @@ impl Drop for Ensemble {
             panic!("false alarm: {line}");
         }
     }
+}
+
+/// Waits until the metadata in a `version-2` directory has an assigned cluster ID.
+#[track_caller]
+pub fn wait_for_stored_cluster_id(dir: &Path) {
+    wait_for("the cluster ID", || {
+        let metadata = fs::read_to_string(dir.join("oxkeeper.meta")).ok()?;
+        (!metadata.contains("\ncluster=0000000000000000 ")).then_some(())
+    });
 }
 
 #[cfg(test)]

@@ -510,10 +510,7 @@ fn foreign_directory_without_cluster_id() -> Result<(), SkipReason> {
     let wrong = ensemble.learner_ids()[0];
     ensemble.stop(wrong);
     replace_dir(&other.data_dir(1), &ensemble.data_dir(wrong));
-    for name in ["oxkeeper.meta", "oxkeeper.ensemble"] {
-        // The other ensemble has no ID if its first election failed.
-        let _ = fs::remove_file(ensemble.data_dir(wrong).join(name));
-    }
+    fs::remove_file(ensemble.data_dir(wrong).join("oxkeeper.meta")).expect("remove the file");
     ensemble.start(wrong)?;
     ensemble.wait_for_log(wrong, "that the leader's quorum never acknowledged");
     let leader = ensemble.wait_for_leader();

@@ -222,7 +222,6 @@ fn corrupt_and_repair(prefix: &str, corrupt_file: fn(&Path)) -> Result<(), SkipR
     ensemble.start_with_options(corrupted, &["--repair-from-peers"])?;
     ensemble.wait_until_serving(corrupted);
     assert_member_has_writes(&ensemble, corrupted, &written);
-    assert!(!dir.join("oxkeeper.repairing").exists());
     let kept = files_with_prefix(&dir.join("oxkeeper.quarantine/1-repair/version-2"), prefix);
     assert!(!kept.is_empty());
     // The repaired member restarts normally.

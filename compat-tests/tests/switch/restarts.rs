@@ -145,11 +145,11 @@ pub(super) fn fenced_member_restarts_but_is_not_rolled_back() -> Result<(), Skip
     with_ensemble(true, |members| {
         let member = &mut members[0];
         Client::connect(member.server().address()).create("/kept", b"", 0);
-        let id_file = member.setup.snapshot_dir().join("oxkeeper.ensemble");
-        wait_for("the cluster ID", || id_file.exists().then_some(()));
+        let dir = member.setup.snapshot_dir();
+        compat_tests::ensemble::wait_for_stored_cluster_id(&dir);
         member.signal_stop();
         assert_eq!(member.run_tool(&["rollback-check"]).0, Some(0));
-        write_file(id_file.with_file_name("oxkeeper.meta"), "corrupt");
+        write_file(dir.join("oxkeeper.meta"), "corrupt");
         for _ in 0..2 {
             member.start(true)?;
             member.server().wait_for_log("binding to port");

@@ -279,10 +279,8 @@ pub(crate) fn migration_keeps_the_replica_count() -> Result<(), SkipReason> {
         Ok(release.stateful_set_spec()["minReadySeconds"].clone())
     };
     assert_eq!(pause(moved, 5)?, Value::Null);
-    let previous_release = json!({"args": ["--scaling-port=3889"], "ports": [{"name": "scaling"}]});
-    for container in [json!({"name": "zookeeper"}), previous_release] {
-        assert_eq!(pause(with_pod(&json!({"containers": [container]})), 3)?, 30);
-    }
+    let apache = with_pod(&json!({"containers": [{"name": "zookeeper"}]}));
+    assert_eq!(pause(apache, 3)?, 30);
     Ok(())
 }
 

@@ -5,6 +5,8 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Instant;
@@ -29,6 +31,12 @@ pub(crate) fn tests() -> Vec<TestCase> {
         },
         "upgrade::rolling_with_rollback_to_apache" => {
             check_upgrade_and_rollback(ServerVersion::Apache)
+        },
+        "upgrade::restore_by_the_release_then_rollback" => {
+            check_restore_and_rollback(&released_binary()?)
+        },
+        "upgrade::restore_by_this_build_then_rollback" => {
+            check_restore_and_rollback(&oxkeeper_binary())
         },
         "upgrade::after_the_release_replaced_the_data" => {
             check_reset_after_rollback(ServerVersion::Released)
@@ -87,10 +95,7 @@ fn start_previous_release_ensemble() -> Result<RunbookCluster, SkipReason> {
     install_version(&mut cluster, &VOTER_IDS, ServerVersion::Released)?;
     cluster.start(&VOTER_IDS)?;
     cluster.write('a');
-    for sid in VOTER_IDS {
-        let id = cluster.data_dirs(sid).data.join("oxkeeper.ensemble");
-        wait_for("the cluster ID", || id.exists().then_some(()));
-    }
+    cluster.ensemble.wait_for_cluster_id();
     Ok(cluster)
 }
 
@@ -123,13 +128,80 @@ fn check_upgrade_and_rollback(rollback: ServerVersion) -> Result<(), SkipReason>
     let batches = &mut ('b'..);
     rolling_restart(&mut cluster, [1, 2, 3], ServerVersion::Current, batches)?;
     for sid in VOTER_IDS {
-        let metadata = cluster.data_dirs(sid).data.join(METADATA_FILE);
-        assert!(metadata.exists(), "server {sid} has not migrated");
+        assert_only_current_metadata(&cluster, sid);
     }
     rolling_restart(&mut cluster, [3, 1, 2], rollback, batches)?;
     rolling_restart(&mut cluster, [2, 3, 1], ServerVersion::Current, batches)?;
     cluster.restart(&VOTER_IDS)?;
     assert_all_data_served(&mut cluster);
+    Ok(())
+}
+
+#[track_caller]
+fn assert_only_current_metadata(cluster: &RunbookCluster, sid: ServerId) {
+    let dir = cluster.data_dirs(sid).data;
+    assert!(dir.join(METADATA_FILE).exists(), "server {sid}");
+    for name in ["ensemble", "incomplete", "repairing", "restored"] {
+        let path = dir.join(format!("oxkeeper.{name}"));
+        assert!(!path.exists(), "{}", path.display());
+    }
+}
+
+/// Returns the cluster ID, which all members must report.
+#[track_caller]
+fn read_cluster_id(cluster: &RunbookCluster) -> String {
+    let [first, second, third] = VOTER_IDS.map(|sid| {
+        let mntr = cluster.ensemble.send_four_letter_word(sid, "mntr");
+        let line = mntr.lines().find(|line| line.starts_with("zk_cluster_id"));
+        line.expect("a cluster ID").to_owned()
+    });
+    assert_eq!([&second, &third], [&first; 2]);
+    first
+}
+
+/// Backs up and restores with the binary `tool`, then starts, writes, restarts and rolls back. A
+/// leftover file of the restore would change the cluster ID again, or fence a member.
+fn check_restore_and_rollback(tool: &Path) -> Result<(), SkipReason> {
+    let mut cluster = start_previous_release_ensemble()?;
+    let original = read_cluster_id(&cluster);
+    cluster.stop(&VOTER_IDS);
+    let backup = cluster.ensemble.home_dir(1).join("backup.tar");
+    let run = |command: &mut Command| {
+        let output = command.output().expect("run the binary");
+        assert!(output.status.success(), "{output:?}");
+    };
+    let dirs = cluster.data_dirs(1);
+    let parent = |dir: &Path| dir.parent().expect("a parent").to_owned();
+    run(Command::new(tool)
+        .arg("backup")
+        .args([&parent(&dirs.data), &backup])
+        .arg("--data-log-dir")
+        .arg(parent(&dirs.logs)));
+    for sid in VOTER_IDS {
+        let dirs = cluster.data_dirs(sid);
+        dirs.remove_all();
+        run(Command::new(tool)
+            .arg("restore")
+            .arg(&backup)
+            .arg("--to")
+            .arg(parent(&dirs.data)));
+    }
+
+    install_version(&mut cluster, &VOTER_IDS, ServerVersion::Current)?;
+    cluster.start(&VOTER_IDS)?;
+    cluster.write('b');
+    let restored = read_cluster_id(&cluster);
+    assert_ne!(restored, original);
+    cluster.restart(&VOTER_IDS)?;
+    assert_all_data_served(&mut cluster);
+    for sid in VOTER_IDS {
+        assert_only_current_metadata(&cluster, sid);
+    }
+    let batches = &mut ('c'..);
+    for version in [ServerVersion::Released, ServerVersion::Current] {
+        rolling_restart(&mut cluster, VOTER_IDS, version, batches)?;
+        assert_eq!(read_cluster_id(&cluster), restored);
+    }
     Ok(())
 }
 
@@ -210,8 +282,6 @@ fn wait_for_writes(load: &Receiver<[WriterProgress; 3]>, members: usize) -> Vec<
 /// to transactions that the new data does not contain.
 fn check_reset_after_rollback(rollback: ServerVersion) -> Result<(), SkipReason> {
     let mut cluster = start_previous_release_ensemble()?;
-    let has_metadata = |&sid: &ServerId| cluster.data_dirs(sid).data.join(METADATA_FILE).exists();
-    let release_uses_metadata = VOTER_IDS.iter().any(has_metadata);
     rolling_restart(
         &mut cluster,
         VOTER_IDS,
@@ -221,18 +291,12 @@ fn check_reset_after_rollback(rollback: ServerVersion) -> Result<(), SkipReason>
     cluster.stop(&VOTER_IDS);
     for sid in VOTER_IDS {
         let dirs = cluster.data_dirs(sid);
-        let metadata = fs::read(dirs.data.join(METADATA_FILE)).expect("read the metadata");
         match rollback {
             ServerVersion::Apache => {
                 dirs.remove_logs();
                 dirs.remove_snapshots();
             }
-            _ if release_uses_metadata => dirs.remove_all(),
-            _ => {
-                dirs.remove_all();
-                fs::create_dir(&dirs.data).expect("create a directory");
-                fs::write(dirs.data.join(METADATA_FILE), metadata).expect("write the metadata");
-            }
+            _ => dirs.remove_all(),
         }
     }
     install_version(&mut cluster, &VOTER_IDS, rollback)?;

@@ -1,14 +1,12 @@
 //! Tests what the log and the event record contain, and what bounds them.
 
 use std::net::TcpStream;
-use std::process::Command;
 use std::thread;
 
 use compat_tests::cluster_command::{
     cluster, column, config_path, connect, describe_client, plan, wait_for_run,
 };
 use compat_tests::ensemble::{Ensemble, wait_for};
-use compat_tests::output::Capture as _;
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup, released_binary};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
@@ -238,19 +236,14 @@ pub(super) fn history_limits_its_wait_for_addresses() -> Result<(), SkipReason> 
 }
 
 pub(super) fn apache_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
-    check_mixed_ensemble(build_mixed_ensemble(), 1)
+    check_mixed_ensemble(build_mixed_ensemble())
 }
 
 pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
     let binary = released_binary()?;
-    // Members keep an event record since 0.5.
-    let help = Command::new(&binary)
-        .args(["help", "cluster", "events"])
-        .capture();
-    let has_record = help.status.success();
     let mut ensemble = build_mixed_ensemble();
     ensemble.update_setup(2, |setup| setup.with_binary(&binary));
-    check_mixed_ensemble(ensemble, if has_record { 1 } else { 2 })
+    check_mixed_ensemble(ensemble)
 }
 
 fn build_mixed_ensemble() -> Ensemble {
@@ -262,7 +255,7 @@ fn build_mixed_ensemble() -> Ensemble {
     .build()
 }
 
-fn check_mixed_ensemble(mut ensemble: Ensemble, without_record: usize) -> Result<(), SkipReason> {
+fn check_mixed_ensemble(mut ensemble: Ensemble) -> Result<(), SkipReason> {
     ensemble.start_all()?;
     let mut clients = [1, 2, 3].map(|sid| connect(ensemble.client_address(sid)));
     let (epoch, config) = (
@@ -277,7 +270,7 @@ fn check_mixed_ensemble(mut ensemble: Ensemble, without_record: usize) -> Result
         let arguments = ["events", &config, "--json", "--session", &session];
         let run = wait_for_run(&arguments, 3, |run| {
             run.json()["diagnosis"]["ended_ms"].is_number()
-                && run.stderr.matches("keeps no event record").count() == without_record
+                && run.stderr.matches("keeps no event record").count() == 1
         });
         let causes = column(&run.json()["diagnosis"]["causes"], "cause");
         assert!(

@@ -350,7 +350,7 @@ fn persist_startup_state(
         // The state is derived from the missing log, and clears if that log is restored.
         (record.metadata, record.epoch) = (facts.stored, facts.stored_epoch);
     }
-    meta::write_record(dirs, &record, metadata.state)
+    meta::write_record(dirs, &record)
 }
 
 /// Assigns a new cluster ID to restored data, so that it can be distinguished from the data of
@@ -390,11 +390,7 @@ fn advance_standalone_epoch(
         return Ok(loaded);
     }
     let stored = meta::read(dirs)?.record;
-    meta::write_record(
-        dirs,
-        &MetadataRecord { epoch, ..stored },
-        stored.metadata.state,
-    )?;
+    meta::write_record(dirs, &MetadataRecord { epoch, ..stored })?;
     files.store_epoch(EpochKind::Accepted, epoch)?;
     files.store_epoch(EpochKind::Current, epoch)?;
     let zxid = Zxid::new(epoch, 0);

@@ -362,7 +362,7 @@ impl DiskStore {
         let stored = meta::read(&self.dirs)?.record;
         match stored.metadata.state {
             DataState::Healthy => Ok(()),
-            state => meta::write_record(&self.dirs, &MetadataRecord { epoch, ..stored }, state),
+            _ => meta::write_record(&self.dirs, &MetadataRecord { epoch, ..stored }),
         }
     }
 

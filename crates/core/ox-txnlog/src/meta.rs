@@ -92,16 +92,12 @@ pub fn write(
         epoch: EpochFiles::open(dirs).highest_stored_epoch()?,
         stopped_at,
     };
-    write_record(dirs, &record, metadata.state)
+    write_record(dirs, &record)
 }
 
 /// Durably stores `record`, and then deletes the legacy metadata files and the restore marker. An
 /// unchanged file is not rewritten, and corrupt metadata is left for the operator to inspect.
-pub fn write_record(
-    dirs: &DataDirs,
-    record: &MetadataRecord,
-    _state: DataState,
-) -> Result<(), IoFailure> {
+pub fn write_record(dirs: &DataDirs, record: &MetadataRecord) -> Result<(), IoFailure> {
     if record.metadata.state == CORRUPT_STATE {
         return Ok(());
     }

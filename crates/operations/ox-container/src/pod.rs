@@ -68,7 +68,7 @@ pub struct PodArgs {
     /// The quorum and election ports, such as 2888:3888
     #[arg(long)]
     server_ports: String,
-    /// Ignored. The chart passes it because the image of Oxkeeper 0.1 requires it
+    /// Ignored. The chart recognizes its own pods by it
     #[arg(long = "scaling-port", hide = true)]
     _scaling_port: Option<u16>,
     /// The mount point of the data volume

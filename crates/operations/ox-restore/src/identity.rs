@@ -1,6 +1,6 @@
 //! The metadata files of a backup or restored directory: epochs, cluster ID and restore marker.
 //!
-//! They use the format of Oxkeeper 0.1, so that version can restore any backup. A current server
+//! They use the legacy format (`meta/legacy.rs` in ox-txnlog), as in every release's backups. A server
 //! treats them as "authoritative after a restore" and replaces the cluster ID on its first start.
 
 use ox_command::files::ArchiveAwareFs;

@@ -196,7 +196,7 @@ impl RestoreTarget {
         // not restored.
         let mut record = meta::read(&dirs)?.record;
         record.metadata.lineage.restored_at = jiff::Timestamp::now().as_millisecond();
-        meta::write_record(&dirs, &record, record.metadata.state)?;
+        meta::write_record(&dirs, &record)?;
         write(RESTORE_MARKER_FILE, &format!("{zxid}\n"))?;
         make_private(&dirs.snap).io_context("set the permissions of", &dirs.snap)?;
         chown_to_directory_owner(&dirs.snap, &self.dir)

@@ -73,7 +73,7 @@ fn shutdown_is_recorded_without_adding_a_name_to_the_directory() {
 fn every_state_round_trips_in_one_file() {
     for state in DataState::ALL.into_iter().filter(|&it| it != CORRUPT_STATE) {
         let test_dir = TestDir::new();
-        write_record(&test_dir.dirs, &build_metadata_record(state), state).unwrap();
+        write_record(&test_dir.dirs, &build_metadata_record(state)).unwrap();
         assert_eq!(
             read(&test_dir.dirs).unwrap().record,
             build_metadata_record(state)
@@ -125,7 +125,7 @@ fn corrupt_metadata_file_is_kept_and_fences_the_server() {
         fs::write(&path, text).unwrap();
         let stored = read(&test_dir.dirs).unwrap();
         assert!(stored.corruption.unwrap().contains(problem));
-        write_record(&test_dir.dirs, &stored.record, CORRUPT_STATE).unwrap();
+        write_record(&test_dir.dirs, &stored.record).unwrap();
         assert_eq!(
             (
                 read_data_state(&test_dir),
@@ -171,7 +171,7 @@ fn files_of_the_previous_release_override_older_metadata() {
     ] {
         let test_dir = TestDir::new();
         let stale = DataState::Authoritative(RecoveryCommand::Recover);
-        write_record(&test_dir.dirs, &build_metadata_record(stale), stale).unwrap();
+        write_record(&test_dir.dirs, &build_metadata_record(stale)).unwrap();
         fs::write(
             test_dir.dirs.snap.join("oxkeeper.ensemble"),
             SIGNED_CLUSTER_FILE,
@@ -183,7 +183,7 @@ fn files_of_the_previous_release_override_older_metadata() {
         let cluster = if name == "ensemble" { 0xaa } else { 0xbb };
         assert_eq!(migrated.metadata.lineage.cluster, ClusterId::new(cluster));
         // Once the result is stored, the old files no longer count.
-        write_record(&test_dir.dirs, &build_metadata_record(stale), stale).unwrap();
+        write_record(&test_dir.dirs, &build_metadata_record(stale)).unwrap();
         assert_eq!(
             read(&test_dir.dirs).unwrap().record,
             build_metadata_record(stale)

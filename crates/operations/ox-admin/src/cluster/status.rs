@@ -182,11 +182,6 @@ impl MemberStatus {
         });
     }
 
-    /// Returns the data state and its reason, if the member reports being fenced or recovering.
-    pub fn data_fault(&self) -> Option<DataFault> {
-        self.data_fault.clone()
-    }
-
     pub(super) fn add_files_alarm(&mut self, fault: &str) {
         self.alarms.push(FILES_ALARM.to_owned());
         self.problems.push(format!(
@@ -198,11 +193,6 @@ impl MemberStatus {
     pub(super) fn mark_as_uninitialized(&mut self) {
         self.problems.push(UNINITIALIZED.to_owned());
         self.uninitialized = true;
-    }
-
-    /// Returns whether the member reports that `db.autocreate=false` keeps it from voting.
-    pub fn is_uninitialized(&self) -> bool {
-        self.uninitialized
     }
 
     /// Returns whether the member was assessed as healthy or degraded.
