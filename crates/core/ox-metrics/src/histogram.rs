@@ -120,7 +120,7 @@ impl Histogram {
     }
 
     /// Returns the distribution over the last ten minutes.
-    pub fn recent_distribution(&self) -> RecentHistogram {
+    pub(crate) fn recent_distribution(&self) -> RecentHistogram {
         self.recent_distribution_at(Instant::now())
     }
 
@@ -193,7 +193,7 @@ impl RecentHistogram {
     }
 
     /// Like [`Self::percentile`], but not rounded down.
-    pub fn exact_percentile(&self, per_mille: u64) -> Option<f64> {
+    pub(crate) fn exact_percentile(&self, per_mille: u64) -> Option<f64> {
         let value = compute_percentile(&self.counts, per_mille)?;
         Some((value as f64 / self.scale as f64).min(self.max))
     }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 pub const OPTION_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
 /// The main class of an ensemble member, which also runs a standalone server.
-pub const QUORUM_MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+pub(crate) const QUORUM_MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// The main class that runs only a standalone server.
 pub const STANDALONE_MAIN_CLASS: &str = "org.apache.zookeeper.server.ZooKeeperServerMain";
 /// The main class of the server that HBase manages, which is configured in `hbase-site.xml`.

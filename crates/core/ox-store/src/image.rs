@@ -146,7 +146,7 @@ impl IncrementalSnapshot {
     }
 
     /// Like [`Self::install`], but names the snapshot after `zxid`.
-    pub fn install_as(mut self, zxid: Zxid) -> Result<SnapshotFile, SnapshotError> {
+    pub(crate) fn install_as(mut self, zxid: Zxid) -> Result<SnapshotFile, SnapshotError> {
         self.last = zxid;
         self.flush_and_finish_with(|mut file, digest_zxid, digest, last| {
             file.set_file_name_zxid(zxid);

@@ -10,8 +10,6 @@ use crc32fast::Hasher;
 use ox_proto::StatPersisted;
 use ox_proto::path;
 
-pub const DIGEST_VERSION: i32 = 2;
-
 /// A hasher without input. Cloning it avoids detecting the CPU's features for each digest.
 static EMPTY_HASHER: LazyLock<Hasher> = LazyLock::new(Hasher::new);
 

@@ -422,7 +422,7 @@ impl DataTree {
 
     /// Returns the quota limit that a write would exceed. A hard limit takes precedence over the
     /// corresponding soft limit, whose violation is only logged.
-    pub fn quota_breach(
+    pub(crate) fn quota_breach(
         &self,
         path: &str,
         bytes_delta: i64,

@@ -83,16 +83,16 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub fn new_problem(id: Id, description: impl Into<String>) -> Self {
+    pub(crate) fn new_problem(id: Id, description: impl Into<String>) -> Self {
         Self::new(id, Severity::Problem, description.into())
     }
 
-    pub fn new_warning(id: Id, description: impl Into<String>) -> Self {
+    pub(crate) fn new_warning(id: Id, description: impl Into<String>) -> Self {
         Self::new(id, Severity::Warning, description.into())
     }
 
     /// Reports that a running server has the `fault` in its files. `steps` save its tree.
-    pub fn new_running_without_files(fault: &str, steps: &str) -> Self {
+    pub(crate) fn new_running_without_files(fault: &str, steps: &str) -> Self {
         Self {
             resolution: Some(steps.to_owned()),
             ..Self::new_problem(Id::Log5, fault).with_cause(Cause::RunningWithoutFiles)
@@ -146,7 +146,7 @@ impl Finding {
     }
 
     /// Converts the finding to a note, which does not affect the exit code.
-    pub fn into_note(self) -> String {
+    pub(crate) fn into_note(self) -> String {
         let server = self.server.map(|server| format!("{server}: "));
         format!("{}: {}{}", self.id, server.unwrap_or_default(), self.what)
     }
@@ -161,7 +161,7 @@ impl Finding {
         self
     }
 
-    pub fn with_offset(mut self, offset: u64) -> Self {
+    pub(crate) fn with_offset(mut self, offset: u64) -> Self {
         self.offset = Some(offset);
         self
     }
@@ -176,7 +176,7 @@ impl Finding {
         self
     }
 
-    pub fn with_last_healthy_time(mut self, ms: Option<i64>) -> Self {
+    pub(crate) fn with_last_healthy_time(mut self, ms: Option<i64>) -> Self {
         self.since = ms;
         self
     }

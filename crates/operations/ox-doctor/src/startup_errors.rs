@@ -24,7 +24,7 @@ pub fn config_fault_id(errors: &ConfigErrors) -> Id {
     }
 }
 
-pub fn start_fault_id(error: &StartError) -> Id {
+pub(crate) fn start_fault_id(error: &StartError) -> Id {
     match error {
         StartError::Dirs(error) => directory_fault_id(error),
         StartError::Load(error) => load_fault_id(error),
@@ -55,7 +55,7 @@ fn load_fault_id(error: &LoadError) -> Id {
     }
 }
 
-pub fn directory_fault_id(error: &DirError) -> Id {
+pub(crate) fn directory_fault_id(error: &DirError) -> Id {
     match error {
         DirError::Missing(_)
         | DirError::SnapshotInLogDir(_)
@@ -65,7 +65,7 @@ pub fn directory_fault_id(error: &DirError) -> Id {
     }
 }
 
-pub fn snapshot_fault_id(error: &SnapshotError) -> Id {
+pub(crate) fn snapshot_fault_id(error: &SnapshotError) -> Id {
     match error {
         // Decompressors report corrupt data as an I/O error.
         SnapshotError::Io(failure) if is_corrupt_data(&failure.source) => Id::Log4,
@@ -122,7 +122,7 @@ pub(crate) fn io_failure_fault_id(failure: &IoFailure) -> Id {
 }
 
 /// Maps an operating system error to a fault ID.
-pub fn os_error_fault_id(error: &io::Error) -> Id {
+pub(crate) fn os_error_fault_id(error: &io::Error) -> Id {
     /// The `errno` values for file descriptor exhaustion: `EMFILE` and `ENFILE`.
     const TOO_MANY_OPEN_FILES_ERRNOS: [i32; 2] = [24, 23];
     match error.kind() {

@@ -286,7 +286,7 @@ impl LeaderConnection {
     }
 
     /// Answers a ping, without touching any session.
-    pub fn answer_ping(&self, zxid: Zxid) {
+    pub(crate) fn answer_ping(&self, zxid: Zxid) {
         send(&self.link, PacketType::Ping, zxid, Some(&[]));
     }
 

@@ -11,10 +11,10 @@ pub use read::{ExportReader, ReadError};
 pub use write::ExportWriter;
 
 /// The first line of an export, including the format version.
-pub const EXPORT_HEADER_LINE: &str = "oxkeeper export 2";
+pub(crate) const EXPORT_HEADER_LINE: &str = "oxkeeper export 2";
 
 /// The start of the first line in every format version.
-pub const EXPORT_HEADER_PREFIX: &str = "oxkeeper export ";
+pub(crate) const EXPORT_HEADER_PREFIX: &str = "oxkeeper export ";
 
 /// The first line of the exports of Oxkeeper 0.1 and 0.2, which have no sequence counters.
 const VERSION_1_HEADER_LINE: &str = "oxkeeper export 1";

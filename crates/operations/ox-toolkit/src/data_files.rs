@@ -54,7 +54,7 @@ impl DataFiles {
     }
 
     /// Lists the files, and fails if the logs may be in a directory that was not named.
-    pub fn list_complete(&self) -> Result<DataDirListing, DirectoryError> {
+    pub(crate) fn list_complete(&self) -> Result<DataDirListing, DirectoryError> {
         let directory = self.list()?;
         if self.logs.is_none() && self.data.is_dir() {
             directory.require_latest_state()?;

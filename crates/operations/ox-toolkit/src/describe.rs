@@ -9,7 +9,7 @@ use crate::acl::format_acl_entries;
 use crate::time::format_local_time;
 
 /// Formats the zxid, time, session and operation of a record.
-pub fn describe_record(record: &TxnRecord) -> impl fmt::Display {
+pub(crate) fn describe_record(record: &TxnRecord) -> impl fmt::Display {
     fmt::from_fn(|f| {
         let header = &record.header;
         write!(

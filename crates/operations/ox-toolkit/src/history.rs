@@ -53,7 +53,7 @@ pub struct HistoryScope {
 }
 
 impl HistoryScope {
-    pub fn contains_path(&self, path: &str) -> bool {
+    pub(crate) fn contains_path(&self, path: &str) -> bool {
         if self.is_recursive {
             is_within_subtree(path, &self.path)
         } else {

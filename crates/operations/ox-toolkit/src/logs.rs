@@ -105,7 +105,7 @@ impl LogFilesCursor {
     }
 
     /// Like [`Self::open`], but starts at the newest log in a directory.
-    pub fn open_newest(path: &Path) -> Result<Self, PathError> {
+    pub(crate) fn open_newest(path: &Path) -> Result<Self, PathError> {
         Self::open_at(path, StartPosition::Newest)
     }
 
@@ -321,7 +321,7 @@ fn read_corrupt_item(log: &mut LogFile, defect: EntryDefect) -> Result<Option<Lo
 }
 
 /// Formats a file and an offset for use in messages.
-pub fn format_location(path: &Path, offset: u64) -> String {
+pub(crate) fn format_location(path: &Path, offset: u64) -> String {
     format!("{} at offset {offset}", path.display())
 }
 

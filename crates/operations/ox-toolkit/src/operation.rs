@@ -43,7 +43,7 @@ pub fn flatten_operations(txn: &Txn) -> &[Txn] {
 /// Returns whether the transaction creates, changes or deletes a znode whose path satisfies
 /// `predicate`. This includes the sub-operations of a multi and the ephemeral znodes deleted when a
 /// session closes.
-pub fn affects_matching_path(txn: &Txn, mut predicate: impl FnMut(&str) -> bool) -> bool {
+pub(crate) fn affects_matching_path(txn: &Txn, mut predicate: impl FnMut(&str) -> bool) -> bool {
     flatten_operations(txn).iter().any(|txn| match txn {
         Txn::CloseSession(close) => {
             let paths = close.paths_to_delete.iter().flatten();

@@ -50,7 +50,7 @@ pub enum SnapshotItem<'a> {
 
 /// Returns the snapshot at `path`, regardless of its file name. If `path` is a `dataDir` or its
 /// `version-2` subdirectory, returns the newest snapshot in it.
-pub fn find_snapshot(path: &Path) -> Result<SnapshotFile, PathError> {
+pub(crate) fn find_snapshot(path: &Path) -> Result<SnapshotFile, PathError> {
     match FileKind::detect(path)? {
         FileKind::Snapshot(compression) => {
             let named = path.file_name().and_then(parse_snapshot_name);
@@ -104,7 +104,7 @@ pub fn read(
 }
 
 /// Parses the zxid and the compression format from a snapshot's file name.
-pub fn parse_snapshot_path(path: &Path) -> Option<(Zxid, SnapshotCompression)> {
+pub(crate) fn parse_snapshot_path(path: &Path) -> Option<(Zxid, SnapshotCompression)> {
     path.file_name().and_then(parse_snapshot_name)
 }
 

@@ -205,7 +205,7 @@ impl RequestPayload {
 
     /// Returns whether a learner must forward the request to the leader.
     #[inline]
-    pub fn needs_leader(&self) -> bool {
+    pub(crate) fn needs_leader(&self) -> bool {
         matches!(self, Self::Request(Request::Sync(_))) || self.is_write()
     }
 
@@ -224,7 +224,7 @@ impl RequestPayload {
 
     /// Returns whether the request adds or removes watches, which requires exclusive database
     /// access.
-    pub fn changes_watches(&self) -> bool {
+    pub(crate) fn changes_watches(&self) -> bool {
         match self {
             Self::Request(Request::Read(read)) => read.watched_path().is_some(),
             Self::ClickHouseRead(read) => read.sets_watches(),

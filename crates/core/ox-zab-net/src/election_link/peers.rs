@@ -215,7 +215,11 @@ impl PeerTable {
     /// Returns the host names against which a server is authenticated. They are taken from the
     /// ensemble configurations, because an address that the peer advertises cannot be trusted. For
     /// a non-member, the `dialed` hosts are used.
-    pub fn hosts_for_authentication(&self, server: ServerId, dialed: &[Endpoint]) -> Vec<String> {
+    pub(crate) fn hosts_for_authentication(
+        &self,
+        server: ServerId,
+        dialed: &[Endpoint],
+    ) -> Vec<String> {
         let configured = self.configured_addresses(server);
         let endpoints = if configured.is_empty() {
             dialed

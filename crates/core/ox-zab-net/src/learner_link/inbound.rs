@@ -92,22 +92,22 @@ impl InboundDecoder {
     }
 
     /// Returns whether the stream is within a snapshot.
-    pub fn is_in_snapshot(&self) -> bool {
+    pub(crate) fn is_in_snapshot(&self) -> bool {
         matches!(self.stage, DecodeStage::Image(_))
     }
 
     /// Returns whether the next decoding step feeds data to the snapshot sink, which may block.
-    pub fn may_block(&self) -> bool {
+    pub(crate) fn may_block(&self) -> bool {
         self.is_in_snapshot() && !self.buffer.is_empty()
     }
 
     /// Returns whether the stream is at a packet boundary.
-    pub fn is_at_packet_boundary(&self) -> bool {
+    pub(crate) fn is_at_packet_boundary(&self) -> bool {
         matches!(self.stage, DecodeStage::Packets) && !self.has_partial_packet()
     }
 
     /// Returns whether the buffer ends within a packet, once all complete ones are decoded.
-    pub fn has_partial_packet(&self) -> bool {
+    pub(crate) fn has_partial_packet(&self) -> bool {
         matches!(self.stage, DecodeStage::Packets)
             && !(self.buffer.is_empty() && self.fragments.is_empty())
     }

@@ -225,7 +225,11 @@ impl Election {
     /// current vote is no longer allowed, a new round starts, because a server must never switch to
     /// a lower-ranked candidate within a round. One also starts when a dispute ends, if a
     /// better vote was discarded because of it.
-    pub fn set_voting_constraints(&mut self, now_ms: MonotonicMs, constraints: VotingConstraints) {
+    pub(crate) fn set_voting_constraints(
+        &mut self,
+        now_ms: MonotonicMs,
+        constraints: VotingConstraints,
+    ) {
         let before = std::mem::replace(&mut self.constraints, constraints);
         let VotingConstraints {
             rank, is_electable, ..
@@ -253,7 +257,7 @@ impl Election {
 
     /// Returns the minimum epoch and last zxid that a candidate must have to get this server's
     /// vote.
-    pub fn min_candidate_rank(&self) -> (i64, Zxid) {
+    pub(crate) fn min_candidate_rank(&self) -> (i64, Zxid) {
         self.constraints.rank
     }
 
@@ -450,7 +454,7 @@ impl Election {
     /// Asks a voter for its current vote by sending it this server's vote as a LOOKING
     /// notification. A FOLLOWING or LEADING server replies with its own vote. A LOOKING server
     /// treats the notification as a duplicate.
-    pub fn query_vote(&mut self, server: ServerId) {
+    pub(crate) fn query_vote(&mut self, server: ServerId) {
         if let Some(current) = self.current {
             let notification = self.build_notification(PeerState::Looking, current);
             let to = server;
@@ -461,7 +465,7 @@ impl Election {
 
     /// Tells the other voters that the leader is silent, and asks for their votes. The notification
     /// predates every round, so no server counts it as a vote.
-    pub fn report_silent_leader(&mut self) {
+    pub(crate) fn report_silent_leader(&mut self) {
         let Some(current) = self.current else {
             return;
         };
@@ -480,7 +484,7 @@ impl Election {
     }
 
     /// Returns whether the other connected voters can elect a leader without this server.
-    pub fn can_elect_without_self(&self) -> bool {
+    pub(crate) fn can_elect_without_self(&self) -> bool {
         self.electorate
             .is_quorum(|voter| voter != self.server && self.is_connected(voter))
     }
@@ -498,7 +502,7 @@ impl Election {
     /// Sets the leader designated by a reconfiguration, without an election. `zxid` is the
     /// reconfiguration's zxid or, on the old leader, that server's last zxid. The epoch is set
     /// later by [`on_epoch_established`](Self::on_epoch_established).
-    pub fn designate_leader(&mut self, leader: ServerId, zxid: Zxid) {
+    pub(crate) fn designate_leader(&mut self, leader: ServerId, zxid: Zxid) {
         self.current = Some(Vote {
             leader,
             zxid,
@@ -510,14 +514,14 @@ impl Election {
 
     /// Enters the LEADING, FOLLOWING or OBSERVING state according to the current vote, without
     /// holding an election. Returns `None` if there is no vote yet.
-    pub fn assume_role_from_vote(&mut self) -> Option<(PeerState, Vote)> {
+    pub(crate) fn assume_role_from_vote(&mut self) -> Option<(PeerState, Vote)> {
         let vote = self.current?;
         self.set_state(self.state_for_leader(vote.leader));
         Some((self.state, vote))
     }
 
     /// Returns whether this server is LOOKING with no round in progress.
-    pub fn is_awaiting_round(&self) -> bool {
+    pub(crate) fn is_awaiting_round(&self) -> bool {
         self.state == PeerState::Looking && self.round.is_none()
     }
 
@@ -528,7 +532,7 @@ impl Election {
     }
 
     /// Replaces the configurations and this server's role, and aborts any round in progress.
-    pub fn set_configs(
+    pub(crate) fn set_configs(
         &mut self,
         committed: Arc<EnsembleConfig>,
         last_seen: Arc<EnsembleConfig>,
@@ -640,7 +644,7 @@ impl Election {
 
     /// Sends the recovery state of this server's data to all voters. Does nothing during an
     /// election, because each vote already includes that state.
-    pub fn broadcast_status(&mut self) {
+    pub(crate) fn broadcast_status(&mut self) {
         let (own, is_settled) = (self.server, self.state != PeerState::Looking);
         let voters = self.electorate.voters().to_vec();
         for to in voters.into_iter().filter(|&to| is_settled && to != own) {
@@ -650,7 +654,7 @@ impl Election {
 
     /// Sends the recovery status of this server's data to a peer. The status is attached to a
     /// non-LOOKING vote so that it does not affect the election.
-    pub fn send_status(&mut self, to: ServerId) {
+    pub(crate) fn send_status(&mut self, to: ServerId) {
         let epoch = self.current.map_or(-1, |current| current.election_epoch);
         self.send_reply(to, self.current, epoch);
     }

@@ -20,14 +20,14 @@ pub struct Vote {
 
 impl Vote {
     /// The placeholder value of `leader` in the initial vote of a server that cannot be elected.
-    pub const NO_CANDIDATE: ServerId = ServerId(i64::MIN);
+    pub(crate) const NO_CANDIDATE: ServerId = ServerId(i64::MIN);
 
     /// The placeholder zxid of a server without a database. Such a server cannot vote until it is
     /// synchronized.
     pub(crate) const NO_DATABASE_ZXID: Zxid = Zxid(-1);
 
     /// Extracts the vote from a notification.
-    pub fn from_notification(notification: &Notification) -> Self {
+    pub(crate) fn from_notification(notification: &Notification) -> Self {
         Self {
             leader: notification.leader,
             zxid: notification.zxid,
