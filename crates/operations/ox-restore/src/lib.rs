@@ -15,7 +15,7 @@ pub mod history;
 mod identity;
 pub mod import;
 mod new_data_dir;
-pub mod plan;
+mod plan;
 mod reconcile;
 mod remote_tree;
 pub mod restore;
@@ -31,3 +31,5 @@ mod record_testing;
 #[allow(dead_code)]
 #[path = "../../ox-toolkit/src/testing.rs"]
 mod testing;
+
+pub use plan::{DesiredZnode, iter_desired_znodes};

@@ -25,7 +25,7 @@ pub(crate) use sequence::{SequenceCounterUpdate, build_counter_step};
 
 /// The current state of a znode in the running ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CurrentZnode {
+pub(crate) struct CurrentZnode {
     pub path: String,
     pub data: Option<Bytes>,
     pub acl: Vec<Acl>,
@@ -38,7 +38,7 @@ pub struct CurrentZnode {
 
 /// A change to one znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ZnodeChange {
+pub(crate) enum ZnodeChange {
     Create(Create),
     SetData {
         request: SetDataRequest,
@@ -50,7 +50,7 @@ pub enum ZnodeChange {
 
 /// An ACL to set, provided that the znode's ACL version is still `aversion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AclUpdate {
+pub(crate) struct AclUpdate {
     pub path: String,
     pub acl: Vec<Acl>,
     pub aversion: i32,
@@ -109,7 +109,7 @@ pub fn iter_desired_znodes<'a>(
 /// Computes the changes that restore a subtree, by comparing the desired znodes with the current
 /// ones. It also collects the changes that must be applied last, such as deletions and ACL updates.
 #[derive(Debug)]
-pub struct RestorePlan {
+pub(crate) struct RestorePlan {
     /// The root of the subtree. Missing ancestors are created; existing ones are left unchanged.
     top: String,
     /// Whether existing znodes keep their data and ACLs, and none is deleted.
@@ -143,7 +143,7 @@ pub struct RestorePlan {
 
 impl RestorePlan {
     /// Creates an empty plan for restoring the subtree whose root is `top`.
-    pub fn new(top: &str) -> Self {
+    pub(crate) fn new(top: &str) -> Self {
         Self {
             top: top.to_owned(),
             only_missing: false,
@@ -341,7 +341,7 @@ impl RestorePlan {
 
 /// Groups changes into multi requests.
 #[derive(Debug)]
-pub struct ChangeBatch {
+pub(crate) struct ChangeBatch {
     /// The maximum size of a multi request, in bytes. A change that exceeds it is sent in a request
     /// of its own.
     limit: usize,
@@ -350,7 +350,7 @@ pub struct ChangeBatch {
 }
 
 impl ChangeBatch {
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self {
             limit,
             length: 0,

@@ -41,7 +41,7 @@ impl<W: Write> ExportWriter<W> {
     }
 
     /// Writes the next znode. Znodes must be passed in the order defined by
-    /// [`crate::plan::compare_paths_depth_first`].
+    /// `compare_paths_depth_first`.
     pub fn write(&mut self, znode: &DesiredZnode) -> io::Result<()> {
         let out = &mut self.out;
         let kind = match znode.kind {

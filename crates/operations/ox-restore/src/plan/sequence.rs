@@ -20,7 +20,7 @@ const PLACEHOLDER_CHILD_NAME: &str = "oxkeeper-sequence";
 /// A znode's sequence counter that must be advanced so that new sequential children sort after the
 /// existing ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SequenceCounterUpdate {
+pub(crate) struct SequenceCounterUpdate {
     pub path: String,
     /// The value that the counter will have once all other changes have been applied.
     from: i64,

@@ -10,7 +10,7 @@ use ox_proto::{
     Acl, CheckVersionRequest, Create, CreateMode, CreateRequest, DeleteRequest, ErrorCode, MultiOp,
     OpCode, RawAcl, SetAclRequest, SetDataRequest, Txn, TxnRecord, path,
 };
-use ox_restore::plan::iter_desired_znodes;
+use ox_restore::iter_desired_znodes;
 use ox_toolkit::operation::{flatten_operations, is_within_subtree};
 use ox_tree::DataTree;
 use ox_txnlog::CallerError;

@@ -1,8 +1,8 @@
 //! Fuzzes the parser of export files. The znodes must round-trip, also after an editor has changed
 //! the line endings and stripped trailing whitespace.
 
+use ox_restore::DesiredZnode;
 use ox_restore::export_format::{ExportReader, ExportWriter, ReadError};
-use ox_restore::plan::DesiredZnode;
 
 use crate::harness::FuzzTarget;
 
