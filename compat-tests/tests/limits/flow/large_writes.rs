@@ -143,10 +143,8 @@ pub(super) fn tests() -> Vec<TestCase> {
             tests.push(TestCase::new(name, test));
         }
     }
-    for (place, member) in [("leader", LEADER), ("follower", FOLLOWER)] {
-        let name = format!("large_writes_on_{place}_when_links_slow_down");
-        tests.push(TestCase::new(name, move || links_slow_down(member)));
-    }
+    let name = "large_writes_on_follower_when_links_slow_down";
+    tests.push(TestCase::new(name, links_slow_down));
     if std::env::var_os("OX_FIGURE_ROUND_MS").is_some() {
         tests.push(TestCase::new("figures_of_large_writes", figures));
     }
@@ -186,12 +184,12 @@ fn ensemble_stays_intact(
 }
 
 /// The links carry 25 MB within `syncLimit`, just after they have proved fast enough for 32 MiB.
-fn links_slow_down(member: ServerId) -> Result<(), SkipReason> {
+fn links_slow_down() -> Result<(), SkipReason> {
     let mut lab = Lab::with_round_trip(3, Routing::LowOverhead, ROUND_TRIP)?;
     let link = LinkConditions::with_round_trip(ROUND_TRIP);
     let site = Site::start([ServerKind::under_test(); 3], &mut lab)?;
     let burst = burst(1, 45, 900_000);
-    let clients = burst.connect(site.ensemble.client_address(member));
+    let clients = burst.connect(site.ensemble.client_address(FOLLOWER));
     let mut clients = clients.expect("connect");
     for megabits in [None, None, Some(20)] {
         lab.router

@@ -148,15 +148,6 @@ impl QuorumLink {
         self.shared.outbound.queued_bytes()
     }
 
-    /// If more is queued than keeps the socket busy, returns a future that completes when that has
-    /// ended, or earlier.
-    pub fn congestion(&self) -> Option<impl Future<Output = ()> + use<>> {
-        self.shared.outbound.is_congested().then(|| {
-            let shared = Arc::clone(&self.shared);
-            async move { shared.outbound.wait_for_drain().await }
-        })
-    }
-
     /// Returns the number of queued packets. Each pre-encoded buffer counts as one.
     pub fn queued_packets(&self) -> usize {
         self.shared.outbound.queued_packets()

@@ -14,10 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::queue::{Chunk, LinkQueue, LinkWrite, QueueSizes};
 
-/// The size of the largest queue that does not count as congested. It holds a write of the default
-/// maximum size while the previous one is being sent.
-const MAX_UNCONGESTED_BYTES: usize = 2 << 20;
-
 /// A stream of bytes to send to a learner, such as a snapshot or a range of the transaction log.
 /// The bytes are produced on demand.
 pub trait Source: Send {
@@ -44,7 +40,6 @@ pub(super) struct SendQueue {
     queue: Mutex<SendQueueState>,
     created_at: Instant,
     wake: Notify,
-    drained: Notify,
     overflowed: CancellationToken,
 }
 
@@ -60,7 +55,6 @@ impl SendQueue {
             }),
             created_at: Instant::now(),
             wake: Notify::new(),
-            drained: Notify::new(),
             overflowed: CancellationToken::new(),
         }
     }
@@ -91,15 +85,6 @@ impl SendQueue {
         self.queue.lock().unsent.queued_bytes()
     }
 
-    pub(super) fn is_congested(&self) -> bool {
-        self.queue.lock().is_congested()
-    }
-
-    /// Completes when the congestion has ended, or earlier.
-    pub(super) async fn wait_for_drain(&self) {
-        self.drained.notified().await;
-    }
-
     pub(super) fn queued_packets(&self) -> usize {
         self.queue.lock().unsent.queued_packets()
     }
@@ -121,12 +106,7 @@ impl SendQueue {
     }
 
     pub(super) fn on_written(&self, chunk: Chunk) {
-        let mut queue = self.queue.lock();
-        let was_congested = queue.is_congested();
-        queue.unsent.on_written(chunk, || self.now());
-        if was_congested && !queue.is_congested() {
-            self.drained.notify_one();
-        }
+        self.queue.lock().unsent.on_written(chunk, || self.now());
     }
 
     fn now(&self) -> MonotonicMs {
@@ -146,10 +126,6 @@ impl SendQueue {
 }
 
 impl SendQueueState {
-    fn is_congested(&self) -> bool {
-        self.unsent.queued_bytes() > MAX_UNCONGESTED_BYTES
-    }
-
     fn close(&mut self) {
         self.closed = true;
         self.unsent.discard();

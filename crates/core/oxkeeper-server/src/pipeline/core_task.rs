@@ -158,8 +158,6 @@ impl CoreTask {
             if timer.deadline() != due {
                 timer.as_mut().reset(due);
             }
-            let congestion = self.congestion();
-            let accepts_writes = congestion.is_none() && self.is_within_limits();
             tokio::select! {
                 biased;
                 // Polled first: the timer rarely fires, and the other branches could starve it.
@@ -177,11 +175,10 @@ impl CoreTask {
                 () = &mut resumed, if self.can_accept_resumes() => {
                     resumed.set(context.clients.resumes.wait());
                 }
-                message = messages.recv(), if open && accepts_writes => match message {
+                message = messages.recv(), if open && self.can_accept_writes() => match message {
                     Some(message) => self.on_message(message, &mut turn),
                     None => open = false,
                 },
-                () = async move { congestion.expect("checked").await }, if congestion.is_some() => continue,
                 // Polled last, because every input from a peer collects the activity too.
                 () = &mut urgent, if self.quorum.is_some() && self.restoring.is_none() => {
                     urgent.set(context.clients.touches.wait_for_urgent());
@@ -376,21 +373,9 @@ impl CoreTask {
         self.dispatch_outputs();
     }
 
+    /// Returns whether the core can accept more writes, based on the proposals that
+    /// are still waiting for the disk or a quorum.
     fn can_accept_writes(&self) -> bool {
-        self.is_within_limits() && self.congestion().is_none()
-    }
-
-    /// Returns what keeps the window closed above the core's fixed limit. A link can have slowed down
-    /// since the window was measured.
-    fn congestion(&self) -> Option<impl Future<Output = ()> + use<>> {
-        if self.core.has_room_for_requests() {
-            return None;
-        }
-        self.quorum.as_ref()?.congestion()
-    }
-
-    /// Returns whether there is room beside the proposals that still wait for the disk or a quorum.
-    fn is_within_limits(&self) -> bool {
         let limit = self.context.config.limits.global_outstanding;
         self.restoring.is_none()
             && self.requested_restore.is_none()

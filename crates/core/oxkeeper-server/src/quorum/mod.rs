@@ -270,12 +270,6 @@ impl QuorumTransport {
         self.election.has_empty_send_queue()
     }
 
-    /// Returns the [congestion](QuorumLink::congestion) of any link that has one.
-    pub(crate) fn congestion(&self) -> Option<impl Future<Output = ()> + use<>> {
-        let mut links = self.links.values();
-        links.find_map(|link| link.connection.congestion())
-    }
-
     /// Returns why the last connection to a leader or an observer master ended.
     pub(crate) fn upstream_failure(&self) -> Option<&LinkFailure> {
         self.upstream_failure.as_ref()
