@@ -7,6 +7,7 @@
 use std::fmt;
 
 use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::progress::ProgressIndicator;
 use ox_command::target::ServerDirs;
 use ox_proto::{ClusterId, DataLossKind, DataState, FenceReason, RecoveryCommand, TxnRecord, Zxid};
 use ox_store::{RecoveryPlan, StartError, StoreSettings, describe_data_state};
@@ -116,6 +117,7 @@ pub(crate) fn preview_recovery(
             _ => return Err(to_repair_error(&error)),
         },
     };
+    let _progress = ProgressIndicator::show("checking");
     match RepairPlan::for_recovery(id, &source).map(Box::new) {
         Ok(plan) => Ok(preview(RecoveryStep::Repair { cause, plan })),
         Err(failure @ RepairError::Io(_)) => Err(failure),
