@@ -204,12 +204,7 @@ impl Config {
         let mut config = Self::read(base, &mut reader);
         data_dirs::warn_if_swapped(&mut reader, &config.data_dir, &config.data_log_dir);
         if let Some(ensemble) = &config.ensemble {
-            own_address::warn_if_not_local(
-                &mut reader,
-                ensemble,
-                &config.data_dir,
-                config.families,
-            );
+            own_address::warn_if_not_local(&mut reader, ensemble, config.families);
         }
         unused_settings::check_unread_settings(&mut reader);
         tls::warn_about_ignored_flags(&mut reader);

@@ -4,18 +4,16 @@
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
-use std::path::Path;
 
 use ox_net::AddressFamilies;
 
 use crate::ensemble::EnsembleSettings;
-use crate::problem::{SettingOrigin, WarningKind};
+use crate::problem::WarningKind;
 use crate::reader::ConfigReader;
 
 pub(crate) fn warn_if_not_local(
     reader: &mut ConfigReader,
     ensemble: &EnsembleSettings,
-    data_dir: &Path,
     families: AddressFamilies,
 ) {
     if ensemble.settings.listen_on_all_addresses {
@@ -23,9 +21,8 @@ pub(crate) fn warn_if_not_local(
     }
     let key = format!("server.{}", ensemble.id.0);
     // An unresolved name or a copied `myid` is the more precise diagnosis.
-    let myid = SettingOrigin::File(data_dir.join("myid"));
     let mut warnings = reader.warnings.iter();
-    if warnings.any(|warning| warning.key == key || warning.origin == myid) {
+    if warnings.any(|warning| warning.key == key || warning.kind == WarningKind::MyId) {
         return;
     }
     let addresses = &ensemble.members.members[&ensemble.id].addresses;

@@ -251,6 +251,8 @@ mod tests {
         assert!(!tls.is_permission_denied());
         fs::write(&my_id, "one").unwrap();
         assert_eq!(first(members).kind, ProblemKind::MyId);
+        fs::write(&my_id, "9").unwrap();
+        assert_eq!(first(members).kind, ProblemKind::MyId);
     }
 
     #[test]

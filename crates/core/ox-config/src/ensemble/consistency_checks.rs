@@ -13,7 +13,7 @@ use ox_proto::{EnsembleConfig, ServerId};
 
 use super::members::Membership;
 use super::my_id;
-use crate::problem::SettingOrigin;
+use crate::problem::{SettingOrigin, WarningKind};
 use crate::reader::ConfigReader;
 
 /// The timeout for resolving a member's addresses.
@@ -44,6 +44,7 @@ pub(super) fn warn_about_copied_myid(
             here.join(" or ")
         );
         reader.report_warning(SettingOrigin::File(my_id::path(data_dir)), "", text);
+        reader.classify_warning(WarningKind::MyId);
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ox_proto::{EnsembleConfig, MemberRole, ReconfigRules, ServerId};
 
 use super::keys::{self, Key};
-use super::problem::{ConfigWarning, SettingOrigin, WarningKind};
+use super::problem::{ConfigWarning, WarningKind};
 use super::reader::{ClientEndpoint, ConfigReader, RawSetting};
 use super::value;
 
@@ -165,11 +165,10 @@ fn read_ensemble(
         return None;
     };
     let Some(member) = membership.config.members.get(&id) else {
-        let origin = SettingOrigin::File(my_id::path(data_dir));
         let reason = format!("My id {} not in the peer list", id.0);
         let ids = membership.config.members.keys();
         let ids: Vec<_> = ids.map(|id| id.0.to_string()).collect();
-        reader.report_error(origin, "", reason, &ids.join(", "));
+        my_id::report_invalid_file(reader, my_id::path(data_dir), reason, &ids.join(", "));
         reader.mark_as_runtime_error();
         return None;
     };

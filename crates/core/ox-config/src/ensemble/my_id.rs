@@ -51,7 +51,12 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
     None
 }
 
-fn report_invalid_file(reader: &mut ConfigReader, path: PathBuf, reason: String, allowed: &str) {
+pub(super) fn report_invalid_file(
+    reader: &mut ConfigReader,
+    path: PathBuf,
+    reason: String,
+    allowed: &str,
+) {
     reader.problems.push(ConfigProblem {
         allowed: allowed.to_owned(),
         kind: ProblemKind::MyId,

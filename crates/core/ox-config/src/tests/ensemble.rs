@@ -855,6 +855,8 @@ fn myid_of_another_host_produces_warning() {
              server.2; two members with the same ID displace each other",
         ],
     );
+    let copied = start("203.0.113.1", "127.0.0.1").expect_config();
+    assert_eq!(copied.warnings[0].kind, WarningKind::MyId);
     assert_warnings(&start("0.0.0.0", "203.0.113.1"), &[]);
     assert_warnings(
         &start("203.0.113.1", "203.0.113.2"),

@@ -98,6 +98,7 @@ pub(super) fn read_x509_trust_settings(
     {
         let text = "not set, so the AdminServer refuses every x509 identity";
         reader.warn_about_key(CLIENT_KEY_NAMES.trust_store.location, text);
+        reader.classify_warning(WarningKind::Certificate);
         return None;
     }
     let enabled_by = Some(keys::ADMIN_NEED_CLIENT_AUTH);
