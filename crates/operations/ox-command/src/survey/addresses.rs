@@ -18,22 +18,29 @@ pub fn client_address(member: &EnsembleMember, default_port: Option<u16>) -> Opt
 
 /// Returns the address at which each member can be asked, given its host and its client address.
 ///
-/// An address that several members share, such as loopback, is local to each of them, and is not used.
-/// A member without an address is assumed to use `default_port`, unless it shares its host.
+/// A member without an address is assumed to use `default_port`. An address that several members share,
+/// such as loopback, identifies none of them, and is not used.
 pub fn locate_members(
     members: &[(&str, Option<Endpoint>)],
     default_port: Option<u16>,
 ) -> Vec<Option<Endpoint>> {
-    let locate = |(host, address): &(&str, Option<Endpoint>)| {
-        if address.is_some() {
-            let users = members.iter().filter(|(_, other)| other == address);
-            return address.clone().filter(|_| users.count() == 1);
-        }
-        let neighbours = members.iter().filter(|(other, _)| other == host);
-        let guess = Endpoint::new(host.trim_matches(['[', ']']), default_port?);
-        (neighbours.count() == 1).then_some(guess)
+    let guess = |host: &str| Some(Endpoint::new(host.trim_matches(['[', ']']), default_port?));
+    let candidates: Vec<_> = members
+        .iter()
+        .map(|(host, address)| address.clone().or_else(|| guess(host)))
+        .collect();
+    let locate = |(member, candidate): (&(&str, Option<Endpoint>), &Option<Endpoint>)| {
+        // A guess does not cast doubt on a configured address.
+        let users = match &member.1 {
+            Some(_) => members.iter().filter(|other| other.1 == *candidate).count(),
+            None => candidates
+                .iter()
+                .filter(|other| *other == candidate)
+                .count(),
+        };
+        candidate.clone().filter(|_| users == 1)
     };
-    members.iter().map(locate).collect()
+    members.iter().zip(&candidates).map(locate).collect()
 }
 
 #[cfg(test)]
@@ -54,5 +61,8 @@ mod tests {
         let expected = [at("a:1"), at("b:7"), None, None, None, None];
         assert_eq!(locate_members(&members, Some(7)), expected);
         assert_eq!(locate_members(&members, None)[1], None);
+        let neighbours = [("f", at("f:1")), ("f", None)];
+        assert_eq!(locate_members(&neighbours, Some(7)), [at("f:1"), at("f:7")]);
+        assert_eq!(locate_members(&neighbours, Some(1)), [at("f:1"), None]);
     }
 }
