@@ -47,7 +47,7 @@ impl ConnectionFlow {
     /// Ends a round after which the connection takes more input.
     #[inline]
     pub(super) fn await_input(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
-        let can_decode = self.deferred_bytes() > 0 && !driver.protocol().has_queued_requests();
+        let can_decode = self.deferred_bytes() > 0 && self.may_decode_deferred_input(driver);
         let has_waited = self.lacks_input_room();
         // A large upload joins the queue before its next bytes arrive, because a waiter cannot stall.
         let is_uploading = self.memory.has_upload() && !is_small(driver);
@@ -60,6 +60,17 @@ impl ConnectionFlow {
         } else {
             (Phase::Start, Some(await_activity(true)))
         }
+    }
+
+    /// A short queue is extended, so that a write behind a few waiting reads lets them run ahead of their
+    /// client.
+    fn may_decode_deferred_input(&self, driver: &mut impl ConnectionDriver) -> bool {
+        let protocol = driver.protocol();
+        if !protocol.has_queued_requests() {
+            return true;
+        }
+        protocol.buffered_request_bytes() < protocol.flow_limits.free_input_bytes
+            && !self.memory.shared.deferred.is_full()
     }
 
     /// Reports that input has ended a wait.
@@ -174,7 +185,11 @@ impl ConnectionFlow {
         &mut self,
         driver: &mut impl ConnectionDriver,
     ) -> Transition {
-        let limit = self.decoding_limit(driver, true);
+        let limit = if driver.protocol().has_queued_requests() {
+            driver.protocol().flow_limits.free_input_bytes
+        } else {
+            self.decoding_limit(driver, true)
+        };
         let piece = self.deferred.as_mut().and_then(|input| input.pop(limit));
         (Phase::Start, piece.map(ConnectionAction::Decode))
     }

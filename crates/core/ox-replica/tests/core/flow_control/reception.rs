@@ -33,6 +33,17 @@ fn reads_run_ahead_of_their_client_only_for_a_decoded_write() {
 }
 
 #[test]
+fn write_that_arrives_behind_a_few_waiting_reads_runs() {
+    let (memory, database) = (large_memory(), database());
+    let mut client = Client::new(&memory);
+    for request in (0..5).map(read).chain([write(1)]) {
+        client.send(&database, &request);
+    }
+    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 5);
+    assert_eq!(client.driver.in_flight, 1);
+}
+
+#[test]
 fn only_a_backlog_of_requests_needs_turns() {
     let (memory, database) = (large_memory(), database());
     for (count, bytes, turns) in [(1, 20_000, 0), (1, 900_000, 0), (1000, 200, 4)] {
