@@ -1,5 +1,6 @@
-//! The snippets of `embedding.md` and `rust-client.md`, and the other items that these pages name.
-//! Programs depend on them, so a change that breaks this file needs an upgrade step.
+//! The snippets of docs/getting-started/embedding.md and docs/getting-started/rust-client.md, and the
+//! other items that these pages name. Programs depend on them, so a change that breaks this file
+//! needs an upgrade step.
 
 #![expect(
     dead_code,
