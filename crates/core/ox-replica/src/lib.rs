@@ -20,7 +20,7 @@ mod settings;
 mod workload;
 mod writes;
 
-pub use auth::providers::read_key;
+pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
 pub use connection::decoding::{AuthCallback, AuthDecision, AuthRequest};
 pub use connection::driver::{ConnectionAction, ConnectionDriver};

@@ -162,7 +162,7 @@ impl RebuiltState {
 
     /// Loads as much as possible from a snapshot or a data directory. Missing or possibly corrupt
     /// data is reported in the warnings.
-    pub(crate) fn load_best_effort(path: &Path) -> Result<Self, CallerError> {
+    pub fn load_best_effort(path: &Path) -> Result<Self, CallerError> {
         match FileKind::detect(path)? {
             FileKind::Directory => Ok(Self::load_directory_best_effort(&DataDirListing::open(
                 path, None,

@@ -5,7 +5,7 @@
 use ox_state::Database;
 
 /// The path of the znode that stores the numeric key for the `key` authentication scheme.
-pub(crate) const KEY_PATH: &str = "/key";
+pub const KEY_PATH: &str = "/key";
 
 /// Returns the data of [`KEY_PATH`]. A discarded database has an empty key, which matches nothing.
 pub fn read_key(database: &Database) -> Option<Vec<u8>> {

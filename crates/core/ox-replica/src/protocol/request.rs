@@ -224,7 +224,7 @@ impl RequestPayload {
 
     /// Returns whether the request adds or removes watches, which requires exclusive database
     /// access.
-    pub(crate) fn changes_watches(&self) -> bool {
+    pub fn changes_watches(&self) -> bool {
         match self {
             Self::Request(Request::Read(read)) => read.watched_path().is_some(),
             Self::ClickHouseRead(read) => read.sets_watches(),

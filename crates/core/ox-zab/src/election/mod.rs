@@ -454,7 +454,7 @@ impl Election {
     /// Asks a voter for its current vote by sending it this server's vote as a LOOKING
     /// notification. A FOLLOWING or LEADING server replies with its own vote. A LOOKING server
     /// treats the notification as a duplicate.
-    pub(crate) fn query_vote(&mut self, server: ServerId) {
+    pub fn query_vote(&mut self, server: ServerId) {
         if let Some(current) = self.current {
             let notification = self.build_notification(PeerState::Looking, current);
             let to = server;
@@ -654,7 +654,7 @@ impl Election {
 
     /// Sends the recovery status of this server's data to a peer. The status is attached to a
     /// non-LOOKING vote so that it does not affect the election.
-    pub(crate) fn send_status(&mut self, to: ServerId) {
+    pub fn send_status(&mut self, to: ServerId) {
         let epoch = self.current.map_or(-1, |current| current.election_epoch);
         self.send_reply(to, self.current, epoch);
     }

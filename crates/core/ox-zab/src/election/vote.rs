@@ -20,7 +20,7 @@ pub struct Vote {
 
 impl Vote {
     /// The placeholder value of `leader` in the initial vote of a server that cannot be elected.
-    pub(crate) const NO_CANDIDATE: ServerId = ServerId(i64::MIN);
+    pub const NO_CANDIDATE: ServerId = ServerId(i64::MIN);
 
     /// The placeholder zxid of a server without a database. Such a server cannot vote until it is
     /// synchronized.
