@@ -208,6 +208,7 @@ impl KeytabFile {
     }
 
     /// Wraps an in-memory keytab, which is never reloaded.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn in_memory(keytab: Keytab) -> Self {
         Self {
             path: PathBuf::new(),
