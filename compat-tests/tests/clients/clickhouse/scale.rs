@@ -112,18 +112,22 @@ pub(crate) fn chdb_s3_queue_trims_many_files() -> Result<(), SkipReason> {
             "CREATE TABLE db.queue (n UInt64) ENGINE = S3Queue('{bucket}/*.csv', NOSIGN, 'CSV') \
              SETTINGS mode = 'unordered', keeper_path = '{queue}', tracked_files_limit = {limit}, \
              processing_threads_num = 4, max_processed_files_before_commit = 500, \
-             cleanup_interval_min_ms = 5000, cleanup_interval_max_ms = 5000"
+             commit_on_select = 1, cleanup_interval_min_ms = 5000, cleanup_interval_max_ms = 5000"
         )
     };
     clickhouse.run(&create_queue(FILES));
     clickhouse.run("CREATE TABLE db.rows (n UInt64) ENGINE = Memory");
-    clickhouse.run("CREATE MATERIALIZED VIEW db.view TO db.rows AS SELECT n FROM db.queue");
     let tracked = || count_children(&ensemble, &format!("{queue}/processed"));
-    wait_for_count("tracked files", FILES, tracked);
+    // In chdb, a queue's background task does not find the materialized views that it should fill.
+    wait_for_count("tracked files", FILES, || {
+        clickhouse.run(
+            "INSERT INTO db.rows SELECT n FROM db.queue \
+             SETTINGS stream_like_engine_allow_direct_select = 1",
+        );
+        tracked()
+    });
     let rows = clickhouse.run("SELECT count(), uniqExact(n) FROM db.rows");
     assert_eq!(rows.output, format!("{FILES}\t{FILES}"));
-    // Files that are no longer tracked would be processed again.
-    clickhouse.run("DROP TABLE db.view SYNC");
     clickhouse.run(&format!(
         "ALTER TABLE db.queue MODIFY SETTING tracked_files_limit = {TRACKED}"
     ));
