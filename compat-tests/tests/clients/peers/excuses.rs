@@ -107,6 +107,18 @@ pub(super) const EXCUSES: &[Excuse] = &[
             runs: 16,
         },
     },
+    // Apache: 0 of 8. With a znode replaced while a client's connection is cut, its cache or listener is
+    // wrong in 10 of 10 rounds on both servers, and those of a connected client in none.
+    Excuse {
+        tests: &["TestCuratorCacheConsistency.testConsistencyAfterSimulation"],
+        cause: "after reconnecting, CuratorCache compares only version and cversion, so it \
+                overlooks a znode that was deleted and created again in the meantime",
+        messages: &["Errors found", "A client's error handler was called"],
+        kind: Race {
+            failures: 1,
+            runs: 16,
+        },
+    },
     // Apache, which responds later: 0 of 8. Both rates include the next test.
     Excuse {
         tests: &[
