@@ -47,12 +47,16 @@ pub(super) const EXCUSES: &[Excuse] = &[
             runs: 54,
         },
     },
-    // Apache: 1 of 8.
+    // Apache: 1 of 8. The Java client pauses for 1.1 to 2.1 s before it reconnects. Of 100 clients, 2 were
+    // late after restarts of 0.1 s, and none after Apache's restarts of 1 s.
     Excuse {
         tests: &["TestSharedCount.testDisconnectReconnectEventDoesNotFireValueWatcher"],
         cause: "the test counts events that arrive on a different thread than the response it \
-                waits for",
-        messages: &["expected: <2> but was: <1>"],
+                waits for, and allows 2 s after a restart for a client that may pause for 2.1 s",
+        messages: &[
+            "expected: <2> but was: <1>",
+            "expected: <true> but was: <false>",
+        ],
         kind: Race {
             failures: 2,
             runs: 8,
