@@ -156,8 +156,8 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commit of 0.7, from which a running ensemble can be upgraded, and to which it can be rolled back.
-LATEST_RELEASE := dad2673d
+# The commit of 0.8, from which a running ensemble can be upgraded, and to which it can be rolled back.
+LATEST_RELEASE := f58da443
 RELEASES := $(LATEST_RELEASE)
 # The packages and the chart are upgraded from this release.
 PREVIOUS := $(lastword $(RELEASES))
