@@ -16,6 +16,7 @@ usage: $0 <parameters>
      --configfile=<file>  ZooKeeper config file ($ZOOCFG)
      --myid=#             Set the myid to be used, if any (1-255)
      --force              Force creation of the data/txnlog dirs
+  Do not initialize a replacement disk: its server could elect a leader that lacks acknowledged writes.
 END
   exit 1
 }
@@ -100,4 +101,6 @@ if [ -n "$myid" ]; then
 else
   echo "No myid provided, be sure to specify it in $data_dir/myid if using non-standalone"
 fi
+echo "If this server replaces a member that has lost its data, delete $data_dir/initialize before you start it." \
+  "Otherwise it can elect a leader that lacks acknowledged writes" >&2
 touch "$data_dir/initialize"

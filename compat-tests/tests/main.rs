@@ -74,6 +74,7 @@ fn main() -> ExitCode {
         ("providers", security::providers::tests()),
         ("reconfig", ensembles::reconfig::tests()),
         ("records", bytes::records::tests()),
+        ("lost_disks", disks::lost_disks::tests()),
         ("repair", disks::repair::tests()),
         ("restore", disks::restore::tests()),
         ("reverse", disks::reverse::tests()),

@@ -6,6 +6,7 @@ pub(crate) mod datadirs;
 pub(crate) mod doctor;
 pub(crate) mod export;
 pub(crate) mod kill9;
+pub(crate) mod lost_disks;
 pub(crate) mod operator_errors;
 pub(crate) mod repair;
 pub(crate) mod restore;

@@ -486,7 +486,9 @@ fn member_run_standalone() -> Result<(), SkipReason> {
     for sid in [2, 3] {
         fs::remove_dir_all(ensemble.data_dir(sid)).expect("remove the directory");
     }
-    start(&mut ensemble, &[1, 2])?;
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    ensemble.wait_for_log(2, "the election is waiting for server.3");
     ensemble.start_all()?;
     assert_ensemble_data(&ensemble, &[&before, &standalone]);
     Ok(())

@@ -28,7 +28,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
         "corrupt_accepted_epoch" => corrupt_and_repair("acceptedEpoch", truncate_file),
         two_wiped_members_do_not_form_a_quorum,
         request_lasts_until_the_member_joins,
-        one_lost_disk_can_lose_writes_by_default,
         one_lost_disk_loses_nothing_without_autocreate,
         stale_request_is_discarded,
         repair_keeps_java_env,
@@ -247,9 +246,9 @@ fn corrupt_and_repair(prefix: &str, corrupt_file: fn(&Path)) -> Result<(), SkipR
 
 /// Writes `/acknowledged` while member 1 is down, kills the others, and wipes member 2. Then starts
 /// members 1 and 2, neither of which has that write.
-fn start_stale_and_wiped_members(autocreate: &str) -> Result<Ensemble, SkipReason> {
+fn start_stale_and_wiped_members() -> Result<Ensemble, SkipReason> {
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
-        .with_property("zookeeper.db.autocreate", autocreate)
+        .with_property("zookeeper.db.autocreate", "false")
         .build();
     for sid in ensemble.server_ids() {
         fs::write(ensemble.data_dir(sid).with_file_name("initialize"), "").expect("write the file");
@@ -268,18 +267,9 @@ fn start_stale_and_wiped_members(autocreate: &str) -> Result<Ensemble, SkipReaso
     Ok(ensemble)
 }
 
-fn one_lost_disk_can_lose_writes_by_default() -> Result<(), SkipReason> {
-    let mut ensemble = start_stale_and_wiped_members("true")?;
-    ensemble.wait_until_serving(1);
-    let mut client = Client::connect(ensemble.client_address(1));
-    assert!(client.get("/shared").is_some());
-    assert!(client.get("/acknowledged").is_none());
-    Ok(())
-}
-
 fn one_lost_disk_loses_nothing_without_autocreate() -> Result<(), SkipReason> {
     let started = Instant::now();
-    let mut ensemble = start_stale_and_wiped_members("false")?;
+    let mut ensemble = start_stale_and_wiped_members()?;
     ensemble.wait_for_log(2, "no data found");
     // The setup included an election, so this leaves time for several at the current load.
     let deadline = Instant::now() + 3 * started.elapsed();

@@ -560,7 +560,14 @@ fn good_member_first(cluster: &mut RunbookCluster) -> StepResult {
     });
     cluster.stop(&VOTER_IDS);
     wipe_two(cluster);
-    start_in_order(cluster, &VOTER_IDS)
+    if cluster.kind != ServerKind::Oxkeeper {
+        return start_in_order(cluster, &VOTER_IDS);
+    }
+    cluster.start(&[1])?;
+    cluster.start(&[2])?;
+    let waiting = "the election is waiting for server.3";
+    cluster.ensemble.wait_for_log(2, waiting);
+    cluster.start(&[3])
 }
 
 fn rejoin_after_standalone_reads(cluster: &mut RunbookCluster) -> StepResult {

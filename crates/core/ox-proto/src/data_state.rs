@@ -7,7 +7,7 @@ use std::fmt::{Display, Formatter, Result as FmtResult};
 
 use ox_jute::Decoder;
 
-use crate::Zxid;
+use crate::{ServerSet, Zxid};
 
 /// Identifies the cluster that a data directory belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -211,6 +211,8 @@ pub struct DataDirMetadata {
     /// The cluster ID that this server assigns if it leads while the cluster has none. It is never
     /// a reason to refuse a peer.
     pub proposed_cluster: ClusterId,
+    /// The voters that are known to have held this data.
+    pub joined_voters: ServerSet,
 }
 
 /// The state of a server's stored data, which the server appends to each of its leader election
@@ -220,13 +222,20 @@ pub struct DataStatus {
     pub lineage: DataLineage,
     pub state: DataState,
     pub tip: LastZxidAndDigest,
+    /// The voters that are known to have held this data.
+    pub joined_voters: ServerSet,
+    /// Whether the server has no data, and did not start with an `initialize` file.
+    pub is_uninitialized: bool,
 }
 
 impl DataStatus {
     /// The length on the wire, in bytes.
-    pub(crate) const ENCODED_LEN: usize = 100;
+    pub(crate) const ENCODED_LEN: usize = 137;
 
     const MAGIC_BYTES: [u8; 4] = *b"OXid";
+
+    /// Starts the last two fields, which release 0.8 neither sends nor reads.
+    const VOTERS_MAGIC_BYTES: [u8; 4] = *b"OXjv";
 
     /// Returns whether the server has never held a transaction.
     pub fn is_empty(&self) -> bool {
@@ -255,11 +264,24 @@ impl DataStatus {
         for term in &mut status.lineage.terms {
             *term = Zxid(input.read_long().ok()?);
         }
+        if let Some(rest) = input.remaining().strip_prefix(&Self::VOTERS_MAGIC_BYTES) {
+            let (joined, rest) = rest.split_first_chunk()?;
+            status.joined_voters = ServerSet(*joined);
+            status.is_uninitialized = *rest.first()? != 0;
+        }
         Some(status)
     }
 
     /// Appends the encoded status to `out`.
     pub fn write(self, out: &mut Vec<u8>) {
+        self.write_without_voters(out);
+        out.extend(Self::VOTERS_MAGIC_BYTES);
+        out.extend(self.joined_voters.0);
+        out.push(self.is_uninitialized.into());
+    }
+
+    /// Like [`Self::write`], but omits the last two fields, so that other data can follow.
+    pub fn write_without_voters(self, out: &mut Vec<u8>) {
         let DataLineage {
             cluster,
             restored_at,
@@ -316,6 +338,8 @@ mod tests {
             lineage,
             state,
             tip: tip(10, -11),
+            joined_voters: [1, 200].map(crate::ServerId).into_iter().collect(),
+            is_uninitialized: true,
         };
         let mut bytes = Vec::new();
         status.write(&mut bytes);
@@ -329,6 +353,17 @@ mod tests {
             assert_eq!(bytes.len(), DataStatus::ENCODED_LEN);
             assert_eq!(DataStatus::read(&bytes), Some(status));
         }
+    }
+
+    #[test]
+    fn status_of_the_previous_release_has_no_joined_voters() {
+        let (status, bytes) = encode_sample_status(DataState::Healthy);
+        let expected = DataStatus {
+            joined_voters: ServerSet::default(),
+            is_uninitialized: false,
+            ..status
+        };
+        assert_eq!(DataStatus::read(&bytes[..100]), Some(expected));
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod quorum;
 mod reply;
 mod request;
 mod request_body;
+mod server_set;
 mod storage;
 pub mod time;
 mod txn;
@@ -50,6 +51,7 @@ pub use request_body::{
     ReconfigRequest, RequestHeader, SaslRequest, SetAclRequest, SetDataRequest, SetWatches,
     SetWatches2, SyncRequest, WatchesRequest,
 };
+pub use server_set::ServerSet;
 pub use storage::FileHeader;
 pub use txn::{
     CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,

@@ -294,13 +294,16 @@ fn start_member(
         );
     } else if is_new {
         tracing::warn!(
-            "no data found: starting as a new member with an empty tree. If the data directory \
-             was lost, this server may elect a leader that lacks acknowledged writes; set \
-             db.autocreate=false in zoo.cfg to prevent that"
+            "no data found: starting as a new member with an empty tree. If a majority of the \
+             voters has lost its data, it may form a new ensemble; set db.autocreate=false in \
+             zoo.cfg to prevent that"
         );
     }
     persist_startup_state(dirs, &facts, metadata)?;
-    let data = build_startup_state(dirs, settings, metadata, facts.last_acked_zxid());
+    let data = StartupState {
+        is_initialized,
+        ..build_startup_state(dirs, settings, metadata, facts.last_acked_zxid())
+    };
     advice::log_unhealthy_data_state(&data, survey.missing.as_ref());
     Ok(StartedStore::from_loaded(
         found,
@@ -554,6 +557,7 @@ fn build_startup_state(
         metadata,
         term_history: terms.map(|[term, last]| TermEnd { term, last }).collect(),
         acked_up_to: last_acked_zxid,
+        is_initialized: false,
         repairs: settings.member.is_some_and(|member| member.repairs),
         now_ms: WallMs(settings.now_ms),
         advice: advice::general_recovery_advice(dirs, settings).into(),

@@ -183,9 +183,9 @@ impl DiskStore {
         }
     }
 
-    /// Returns a task that performs `request`, if that only records a leader's term. No
-    /// acknowledgement depends on a term, so records may be appended while the task runs. It must
-    /// finish before any other request starts, except one that stores the term history.
+    /// Returns a task that performs `request`, if that only records a leader's term or the joined
+    /// voters. No acknowledgement depends on those, so records may be appended while the task runs.
+    /// It must finish before any other request starts, except one that stores the term history.
     ///
     /// # Errors
     /// Fails if the stored metadata cannot be read.
@@ -199,6 +199,7 @@ impl DiskStore {
         };
         let mut stored = meta::read(&self.dirs).map_err(DiskError::Metadata)?.record;
         stored.metadata.lineage.terms = metadata.lineage.terms;
+        stored.metadata.joined_voters = metadata.joined_voters;
         let is_term_update = stored.metadata == metadata
             && metadata.state == DataState::Healthy
             && stored.stopped_at.is_none();

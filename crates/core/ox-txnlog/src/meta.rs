@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use ox_proto::{
-    ClusterId, DataDirMetadata, DataLineage, DataState, FenceReason, LastZxidAndDigest,
+    ClusterId, DataDirMetadata, DataLineage, DataState, FenceReason, LastZxidAndDigest, ServerId,
     UnreplicatedRange, Zxid,
 };
 
@@ -147,6 +147,7 @@ impl MetadataRecord {
             lineage,
             state,
             proposed_cluster,
+            joined_voters,
         } = self.metadata;
         let (name, reason) = state.state_and_reason_labels();
         let ClusterId { ensemble, branch } = lineage.cluster;
@@ -163,6 +164,10 @@ impl MetadataRecord {
         if proposed_cluster.is_assigned() {
             let ClusterId { ensemble, branch } = proposed_cluster;
             text += &format!("proposed_cluster={ensemble:016x} {branch:x}\n");
+        }
+        if !joined_voters.is_empty() {
+            let ids = Vec::from_iter(joined_voters.low_bytes().map(|id| id.to_string()));
+            text += &format!("joined_voters={}\n", ids.join(" "));
         }
         if let Some(Zxid(zxid)) = self.stopped_at {
             text += &format!("stopped_at={zxid:x}\n");
@@ -203,6 +208,11 @@ impl MetadataRecord {
             None => None,
             Some(fields) => fields.map(|[zxid]| Some(Zxid(zxid)))?,
         };
+        let joined_voters = find_value_by_key(body, "joined_voters")
+            .unwrap_or_default()
+            .split_whitespace()
+            .map(|id| id.parse().ok().map(ServerId))
+            .collect::<Option<_>>()?;
         let lineage = DataLineage {
             cluster,
             restored_at,
@@ -215,6 +225,7 @@ impl MetadataRecord {
                 lineage,
                 state,
                 proposed_cluster,
+                joined_voters,
             },
             epoch: epoch.try_into().ok()?,
             stopped_at,

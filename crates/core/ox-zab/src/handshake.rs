@@ -1,7 +1,7 @@
 //! The data of LEADERINFO and ACKEPOCH.
 //!
 //! Apache ZooKeeper reads only the first integer of each. After it, a leader describes its data, and a
-//! learner of such a leader can request a snapshot or offer a truncation.
+//! learner of such a leader can request a snapshot, offer a truncation, or report that it has no data.
 
 use ox_proto::{ClusterId, DataStatus, LearnerInfo, PacketType, QuorumPacket, Zxid};
 
@@ -11,6 +11,7 @@ const LEADER_STATUS_MAGIC: &[u8] = b"OXld";
 const TERM_HISTORY_MAGIC: &[u8] = b"OXth";
 const SNAPSHOT_REQUEST_MAGIC: &[u8] = b"OXsn";
 const TRUNCATION_OFFER_MAGIC: &[u8] = b"OXtr";
+const UNINITIALIZED_MAGIC: &[u8] = b"OXun";
 
 /// A last zxid to which every leader responds with a snapshot. Unlike -1, it lets the learner count
 /// towards the ACKEPOCH quorum.
@@ -34,7 +35,7 @@ impl LeaderStatus {
         let (proposed_cluster, rest) = read_cluster_id(rest)?;
         let data = DataStatus::read(rest)?;
         let mut encoded = Vec::new();
-        data.write(&mut encoded);
+        data.write_without_voters(&mut encoded);
         let terms = (rest.get(encoded.len()..)).and_then(|it| it.strip_prefix(TERM_HISTORY_MAGIC));
         Some(Self {
             current_epoch: i64::from_be_bytes(*epoch),
@@ -52,7 +53,7 @@ pub(crate) fn leader_info(epoch: u32, status: Option<LeaderStatus>) -> QuorumPac
         data.extend(LEADER_STATUS_MAGIC);
         data.extend(status.current_epoch.to_be_bytes());
         write_cluster_id(status.proposed_cluster, &mut data);
-        status.data.write(&mut data);
+        status.data.write_without_voters(&mut data);
         data.extend(TERM_HISTORY_MAGIC);
         status.terms.write(&mut data);
     }
@@ -82,6 +83,8 @@ pub(crate) struct EpochAck {
     /// The learner's last committed zxid, if it can truncate its last epoch down to that even though
     /// the leader has entries of a later one.
     pub(crate) truncation_limit: Option<Zxid>,
+    /// Whether the learner has no data, and did not start with an `initialize` file.
+    pub(crate) is_uninitialized: bool,
 }
 
 impl EpochAck {
@@ -95,6 +98,10 @@ impl EpochAck {
             truncation_limit: (rest.strip_prefix(TRUNCATION_OFFER_MAGIC))
                 .and_then(<[u8]>::first_chunk)
                 .map(|bytes| Zxid(i64::from_be_bytes(*bytes))),
+            is_uninitialized: rest
+                .strip_prefix(SNAPSHOT_REQUEST_MAGIC)
+                .unwrap_or(rest)
+                .starts_with(UNINITIALIZED_MAGIC),
         })
     }
 
@@ -106,6 +113,9 @@ impl EpochAck {
         } else if let Some(Zxid(limit)) = self.truncation_limit {
             data.extend(TRUNCATION_OFFER_MAGIC);
             data.extend(limit.to_be_bytes());
+        }
+        if self.is_uninitialized {
+            data.extend(UNINITIALIZED_MAGIC);
         }
         QuorumPacket::with_data(PacketType::AckEpoch, self.last, data)
     }
@@ -146,6 +156,7 @@ mod tests {
             last: Zxid::new(4, 9),
             wants_snapshot: true,
             truncation_limit: None,
+            is_uninitialized: true,
         };
         assert_eq!(ack.to_packet().zxid, ack.last);
         assert_eq!(EpochAck::from_packet(&ack.to_packet()), Some(ack));

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use ox_proto::time::MonotonicMs;
-use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
+use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, ServerSet, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::{LinkId, packet_name};
@@ -360,6 +360,14 @@ impl LearnerHandlers {
             .map(|handler| (handler.server, handler.votes))
     }
 
+    /// Returns the serving learners that have stored a transaction, or all that they were sent.
+    pub(crate) fn learners_with_data(&self) -> ServerSet {
+        self.values()
+            .filter(|handler| handler.state == HandlerState::Serving && handler.has_acked(Zxid(1)))
+            .map(|handler| handler.server)
+            .collect()
+    }
+
     /// Returns the serving observers and their connections.
     pub(crate) fn serving_observers(&self) -> Vec<(LinkId, ServerId)> {
         let observes =
@@ -473,7 +481,7 @@ impl LearnerHandlers {
         cx.send(link, packet);
     }
 
-    /// Sends the cluster ID and lineage to the learners that serve clients.
+    /// Sends the cluster ID and the status to the learners that serve clients.
     pub(crate) fn announce_status(
         &mut self,
         cx: &mut RoleContext<'_>,
@@ -491,9 +499,11 @@ impl LearnerHandlers {
         let cluster = cx.recovery.cluster_id();
         let is_withheld = self.is_cluster_id_withheld(cx, link);
         self.expect_mut(link).is_status_withheld = is_withheld;
-        if cluster.is_assigned() && !is_withheld {
-            let status = cx.recovery.leader_status(cx.history, cx.epochs);
-            let packet = cluster_id_announcement(cluster, status.map(|it| it.data));
+        let status = cx.recovery.leader_status(cx.history, cx.epochs);
+        let status = status.map(|status| status.data);
+        let has_joined_voters = status.is_some_and(|status| !status.joined_voters.is_empty());
+        if (cluster.is_assigned() || has_joined_voters) && !is_withheld {
+            let packet = cluster_id_announcement(cluster, status);
             self.send_signal(cx, link, packet, last);
         }
     }

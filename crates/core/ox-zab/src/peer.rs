@@ -444,7 +444,7 @@ impl Peer {
             }
         }
         if self.disk_requests == 0 {
-            self.with_recovery(now, |it, _| it.on_disk_requests_done());
+            self.with_recovery(now, |it, view| it.on_disk_requests_done(view));
         }
     }
 

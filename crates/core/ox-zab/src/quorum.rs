@@ -214,11 +214,22 @@ impl AckTracker {
     /// Returns whether the servers that have acknowledged form a quorum in every configuration.
     #[inline]
     pub fn has_all_quorums(&self) -> bool {
-        let table = &*self.quorums.0;
-        table.configs.iter().all(|(config, rule)| match rule {
+        let mut configs = self.quorums.0.configs.iter();
+        configs.all(|(config, rule)| self.has_quorum_of(config, rule))
+    }
+
+    /// Returns whether the servers that have acknowledged form a quorum in some configuration.
+    pub(crate) fn has_any_quorum(&self) -> bool {
+        let mut configs = self.quorums.0.configs.iter();
+        configs.any(|(config, rule)| self.has_quorum_of(config, rule))
+    }
+
+    #[inline]
+    fn has_quorum_of(&self, config: &EnsembleConfig, rule: &QuorumRule) -> bool {
+        match rule {
             QuorumRule::Majority { mask, voters } => self.added.count_common(mask) > voters / 2,
             QuorumRule::Hierarchical => has_quorum(config, |server| self.contains(server)),
-        })
+        }
     }
 }
 

@@ -91,7 +91,8 @@ pub(crate) fn cluster_id_announcement(
     packet
 }
 
-/// Returns the cluster ID and status that `packet` announces, if it is a valid announcement.
+/// Returns the cluster ID and status that `packet` announces, if it is a valid announcement. A leader
+/// without a cluster ID announces only its status.
 pub(crate) fn announced_cluster_id(
     packet: &QuorumPacket,
 ) -> Option<(ClusterId, Option<DataStatus>)> {
@@ -99,9 +100,8 @@ pub(crate) fn announced_cluster_id(
         return None;
     }
     let (cluster, rest) = read_cluster_id(packet.data.as_deref()?)?;
-    cluster
-        .is_assigned()
-        .then(|| (cluster, DataStatus::read(rest)))
+    let status = DataStatus::read(rest);
+    (cluster.is_assigned() || status.is_some()).then_some((cluster, status))
 }
 
 fn probe_session(server: ServerId) -> i64 {

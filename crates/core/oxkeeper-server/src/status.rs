@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, MemberRole, PeerState, ServerId, Zxid};
 use ox_replica::ServerMode;
-use ox_zab::DataStateReport;
+use ox_zab::{DataStateReport, VoterWait};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
@@ -38,6 +38,8 @@ pub struct ServerStatus {
     pub local_sessions: usize,
     /// The recovery state and cluster ID of this server's data.
     pub data: DataStateReport,
+    /// Why the current election waits although it has a quorum.
+    pub voter_wait: Option<VoterWait>,
 }
 
 impl ServerStatus {

@@ -162,7 +162,7 @@ fn replace_failed_disk(incident: &mut Incident) -> Outcome {
     incident.ensemble.wait_for_exit(1);
     incident.ensemble.stop_all();
     let advice = incident.logged_advice(1);
-    advice.assert_contains("so start the other members first");
+    advice.assert_contains("start all other voters too");
     incident.shell("rm -r data logs && mkdir data && echo 1 > data/myid");
     incident.start_other_members()?;
     incident.ensemble.start(1)

@@ -29,6 +29,7 @@ fn build_metadata_record(state: DataState) -> MetadataRecord {
             lineage,
             state,
             proposed_cluster: ClusterId::new(9),
+            joined_voters: [1, 2, 255].map(ServerId).into_iter().collect(),
         },
         epoch: 4,
         stopped_at: Some(tip.zxid),

@@ -9,6 +9,7 @@ use ox_proto::{EnsembleConfig, Notification, PeerState, ServerId};
 use super::round::BallotsByVoter;
 use super::vote::{Ballot, Vote};
 use crate::quorum::RequiredQuorums;
+use crate::recovery::VoterWait;
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ElectionMembership {
@@ -67,6 +68,19 @@ impl ElectionMembership {
     /// in both the committed and the pending configuration.
     pub(super) fn has_quorum(&self, ballots: &BallotsByVoter, reference: &Ballot) -> bool {
         has_supporting_quorum(&self.quorums, ballots, reference)
+    }
+
+    /// Returns the wait that keeps the supporters of `reference` from electing its leader.
+    pub(super) fn find_voter_wait(
+        &self,
+        ballots: &BallotsByVoter,
+        reference: &Ballot,
+        emptied: &BTreeSet<ServerId>,
+    ) -> Option<VoterWait> {
+        VoterWait::find(&self.quorums, emptied, |voter| {
+            let ballot = ballots.get(&voter);
+            ballot.is_some_and(|ballot| reference.agrees_with(ballot))
+        })
     }
 
     /// Returns whether the received votes for the leader named in `reference` form a quorum of the

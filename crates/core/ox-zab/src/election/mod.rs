@@ -68,6 +68,7 @@ use ox_proto::{DataStatus, EnsembleConfig, MemberRole, Notification, PeerState, 
 
 pub use vote::Vote;
 
+use crate::recovery::VoterWait;
 use electorate::ElectionMembership;
 use round::ElectionRound;
 use vote::Ballot;
@@ -158,6 +159,8 @@ pub struct VotingConstraints {
     pub refused_leaders: BTreeSet<ServerId>,
     /// The refused candidates that may be accepted later, although their data has not changed.
     pub disputed: BTreeSet<ServerId>,
+    /// Voters that have lost their data. Their votes can cause a [`VoterWait`].
+    pub emptied: BTreeSet<ServerId>,
 }
 
 /// The connection state of a voter that has sent at least one notification.
@@ -216,6 +219,7 @@ impl Election {
                 refused_candidates: BTreeSet::new(),
                 refused_leaders: BTreeSet::new(),
                 disputed: BTreeSet::new(),
+                emptied: BTreeSet::new(),
             },
             outputs: VecDeque::new(),
         }
@@ -259,6 +263,16 @@ impl Election {
     /// vote.
     pub(crate) fn min_candidate_rank(&self) -> (i64, Zxid) {
         self.constraints.rank
+    }
+
+    /// Returns the voters that have lost their data.
+    pub(crate) fn emptied_voters(&self) -> &BTreeSet<ServerId> {
+        &self.constraints.emptied
+    }
+
+    /// Returns why the round does not end although a quorum agrees, if that is so.
+    pub(crate) fn voter_wait(&self) -> Option<&VoterWait> {
+        self.round.as_ref()?.voter_wait.as_ref()
     }
 
     /// Returns whether this server is not allowed to vote for `candidate`.

@@ -8,6 +8,7 @@ use ox_proto::time::MonotonicMs;
 use ox_proto::{PeerState, ServerId};
 
 use super::vote::{Ballot, Vote};
+use crate::recovery::VoterWait;
 
 /// The most recent vote received from each voter, with the voter's state.
 pub(super) type BallotsByVoter = BTreeMap<ServerId, Ballot>;
@@ -32,6 +33,8 @@ pub(super) struct ElectionRound {
     /// When the wait for a better vote (the finalize wait) ends. The proposed leader is then
     /// elected, unless a better vote has arrived.
     pub(super) finalize_at: Option<MonotonicMs>,
+    /// Why the quorum that agrees with the proposal is not enough.
+    pub(super) voter_wait: Option<VoterWait>,
 }
 
 impl ElectionRound {
@@ -45,6 +48,7 @@ impl ElectionRound {
             interval_ms,
             resend_at: None,
             finalize_at: None,
+            voter_wait: None,
         }
     }
 

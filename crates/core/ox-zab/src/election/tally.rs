@@ -103,10 +103,13 @@ impl Election {
             }
             return;
         }
-        let electorate = &self.electorate;
+        let (electorate, emptied) = (&self.electorate, &self.constraints.emptied);
         let agree = |ballots: &_| {
             if vote.leader == self.server {
                 electorate.has_quorum(ballots, &ballot)
+                    && electorate
+                        .find_voter_wait(ballots, &ballot, emptied)
+                        .is_none()
             } else {
                 electorate.has_committed_quorum(ballots, &ballot)
             }
@@ -169,10 +172,20 @@ impl Election {
             return;
         };
         let proposal = round.proposal;
-        if !self
+        let ballot = Ballot::from_looking_vote(proposal);
+        if !self.electorate.has_quorum(&round.received, &ballot) {
+            (round.finalize_at, round.voter_wait) = (None, None);
+            return;
+        }
+        let emptied = &self.constraints.emptied;
+        let wait = self
             .electorate
-            .has_quorum(&round.received, &Ballot::from_looking_vote(proposal))
-        {
+            .find_voter_wait(&round.received, &ballot, emptied);
+        let previous = std::mem::replace(&mut round.voter_wait, wait);
+        if let Some(wait) = &round.voter_wait {
+            if previous.as_ref() != Some(wait) {
+                tracing::warn!("{wait} (oxkeeper doctor explain QUORUM-1)");
+            }
             round.finalize_at = None;
             return;
         }

@@ -10,6 +10,7 @@
 //! Unlike in Apache ZooKeeper, the first two barriers also need a quorum of a pending configuration.
 //! The previous leader could otherwise activate it and keep committing, while a learner of this
 //! leader stores a higher current epoch and wins the next election without those transactions.
+//! Both barriers also observe a [`VoterWait`], because the votes of the election can be stale.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ use crate::handshake::EpochAck;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerRegistration};
 use crate::output::{CoreAction, NetworkAction, ServingRole};
 use crate::quorum::{AckTracker, RequiredQuorums};
-use crate::recovery::min_recovery_epoch;
+use crate::recovery::{VoterWait, min_recovery_epoch};
 use crate::resumption::EpochSummary;
 use crate::sync::SyncTarget;
 
@@ -139,8 +140,24 @@ impl Leader {
     }
 
     fn has_epoch_quorums(&self) -> bool {
+        let pending = self.pending_acks.as_ref();
+        let has_acked = |voter| {
+            self.stage_acks.contains(voter) || pending.is_some_and(|acks| acks.contains(voter))
+        };
         self.stage_acks.has_all_quorums()
-            && (self.pending_acks.as_ref()).is_none_or(AckTracker::has_all_quorums)
+            && pending.is_none_or(AckTracker::has_all_quorums)
+            && VoterWait::find(&self.quorums, &self.emptied, has_acked).is_none()
+    }
+
+    /// Records whether the sender of `ack` has lost its data. If so, it receives a snapshot: after an
+    /// interrupted DIFF, it would vote like a member that has never had the rest.
+    fn check_for_lost_data(&mut self, cx: &RoleContext<'_>, server: ServerId, ack: &mut EpochAck) {
+        if !ack.is_uninitialized {
+            self.emptied.remove(&server);
+        } else if cx.recovery.has_joined(cx.history, server) {
+            self.emptied.insert(server);
+            ack.wants_snapshot = true;
+        }
     }
 
     pub(super) fn on_epoch_ack(
@@ -149,11 +166,13 @@ impl Leader {
         link: LinkId,
         packet: &QuorumPacket,
     ) {
-        let Some(ack @ EpochAck { current, last, .. }) = EpochAck::from_packet(packet) else {
+        let Some(mut ack @ EpochAck { current, last, .. }) = EpochAck::from_packet(packet) else {
             return self.drop_link(cx, link, "expected a valid ACKEPOCH");
         };
         self.handlers.drop_earlier_links(cx, link);
         self.handler_mut(link).truncation_limit = ack.truncation_limit;
+        let (server, votes) = (self.handler_mut(link).server, self.handler_mut(link).votes);
+        self.check_for_lost_data(cx, server, &mut ack);
         if self.is_finishing_transfer() {
             // The learner may have logged the transfer's last transaction. The local log lacks it,
             // so the learner would conclude that its data has diverged. The connection is closed
@@ -166,7 +185,6 @@ impl Leader {
         if !matches!(self.stage, LeaderStage::Accepting | LeaderStage::EpochAcks) {
             return self.synchronize_learner(cx, link, ack.sync_from());
         }
-        let (server, votes) = (self.handler_mut(link).server, self.handler_mut(link).votes);
         if !votes && self.pending_acks.is_some() && cx.configs.last_seen().is_voter(server) {
             // A promoted observer has acknowledged no proposal yet, so its history is irrelevant.
             self.add_pending_ack(server);

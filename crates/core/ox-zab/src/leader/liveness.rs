@@ -13,6 +13,7 @@ use crate::election::Vote;
 use crate::event::LinkId;
 use crate::learner_handler::HandlerState;
 use crate::quorum::AckTracker;
+use crate::recovery::VoterWait;
 use crate::report::ReportKind;
 use crate::settings::ZabSettings;
 use crate::signal::Signal;
@@ -106,7 +107,9 @@ impl Leader {
                 potential_followers.add(handler.server);
             }
         }
-        if potential_followers.has_all_quorums() {
+        let may_follow = |voter| potential_followers.contains(voter);
+        let wait = VoterWait::find(&self.quorums, &self.emptied, may_follow);
+        if potential_followers.has_all_quorums() && wait.is_none() {
             Ok(())
         } else {
             Err(StepDownReason::QuorumImpossible)

@@ -98,6 +98,8 @@ pub(crate) struct Leader {
     /// The voters of a pending configuration that have completed the current stage, during the first
     /// two barriers.
     pending_acks: Option<AckTracker>,
+    /// The voters that have lost their data, according to their vote or their latest ACKEPOCH.
+    emptied: BTreeSet<ServerId>,
     highest_accepted: u32,
     /// The new epoch. It is valid once the leader has reached [`LeaderStage::Accepting`].
     epoch: u32,
@@ -141,6 +143,7 @@ impl Leader {
             deadline: cx.now.saturating_add(cx.settings.init_timeout_ms()),
             stage_acks: quorums.new_ack_tracker(),
             pending_acks: None,
+            emptied: cx.election.emptied_voters().clone(),
             highest_accepted: cx.epochs.accepted.max(min_epoch),
             epoch: 0,
             summary: (cx.epochs.encoded_current_epoch(), cx.history.last_zxid()),
@@ -193,6 +196,7 @@ impl Leader {
             deadline: MonotonicMs::START,
             stage_acks: quorums.new_ack_tracker(),
             pending_acks: None,
+            emptied: BTreeSet::new(),
             highest_accepted: last_zxid.epoch(),
             epoch: last_zxid.epoch(),
             summary: (last_zxid.epoch().into(), last_zxid),
@@ -368,10 +372,11 @@ impl Leader {
             epoch: self.epoch,
             started_empty: self.summary.1 == Zxid::ZERO,
             learners: self.serving_learners().map(|(id, _)| id).collect(),
+            learners_with_data: self.handlers.learners_with_data(),
         })
     }
 
-    /// Sends the cluster ID and lineage to the learners.
+    /// Sends the cluster ID and the status to the learners.
     pub(crate) fn announce_status(&mut self, cx: &mut RoleContext<'_>, only_withheld: bool) {
         let last = self.broadcast.last_proposed();
         self.handlers.announce_status(cx, last, only_withheld);

@@ -140,6 +140,7 @@ impl Learner {
             last,
             wants_snapshot,
             truncation_limit: may_truncate.then_some(cx.history.committed_zxid()),
+            is_uninitialized: self.admission.is_uninitialized && !self.admission.is_legacy_leader,
         };
         self.send(cx, ack.to_packet());
     }

@@ -9,7 +9,7 @@ use crate::event::PeerInput;
 use crate::handshake::LeaderStatus;
 use crate::leader::StepDownReason;
 use crate::recovery::{
-    DataStateReport, MemberView, Recovery, RecoveryEffect, RoleView, StartupState,
+    DataStateReport, MemberView, Recovery, RecoveryEffect, RoleView, StartupState, VoterWait,
     min_recovery_epoch,
 };
 use crate::signal::announced_cluster_id;
@@ -48,6 +48,11 @@ impl Peer {
     /// Returns a report on the recovery state of the local data, for display to operators.
     pub fn data_report(&self) -> DataStateReport {
         self.recovery.report(&self.history, self.role_view())
+    }
+
+    /// Returns why the current election waits although it has a quorum, if it does.
+    pub fn voter_wait(&self) -> Option<&VoterWait> {
+        self.election.voter_wait()
     }
 
     /// Returns whether this member may serve its tree in read-only mode.
@@ -138,6 +143,7 @@ impl Peer {
                 self.election.broadcast_status();
             }
             RecoveryEffect::AnnounceWithheldStatus => state.announce_status(&mut cx, true),
+            RecoveryEffect::SendStatus(to) => self.election.send_status(to),
             RecoveryEffect::EndRole => self.end_role_for_recovery(now),
             RecoveryEffect::StepDown => self.step_down(now, &StepDownReason::Diverged),
         }

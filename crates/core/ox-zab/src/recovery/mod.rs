@@ -7,6 +7,7 @@
 //!
 //! - [`classify_data_dir()`] derives a server's state from its data directory at startup;
 //! - [`check_admission()`] decides whether it may vote for or follow another server;
+//! - [`VoterWait`] decides whether an election waits, because a voter has lost its data;
 //! - [`inherited_cluster_id()`] decides whether a leader adopts its followers' cluster ID;
 //! - [`next_metadata()`] changes its state when something happens.
 //!
@@ -19,6 +20,7 @@ mod classify;
 mod inherit;
 mod machine;
 mod transitions;
+mod voter_wait;
 
 use ox_proto::time::WallMs;
 
@@ -32,6 +34,7 @@ pub use inherit::inherited_cluster_id;
 pub(crate) use machine::{Admission, Leadership, MemberView, Recovery, RecoveryEffect, RoleView};
 pub use machine::{DataStateReport, StartupState};
 pub use transitions::{RecoveryEvent, next_metadata};
+pub use voter_wait::VoterWait;
 
 /// The upper bound on the time-based minimum epoch that [`min_recovery_epoch`] returns. It keeps half of
 /// the epoch range available even if the clock is wrong.

@@ -3,7 +3,7 @@
 use ox_proto::time::WallMs;
 use ox_proto::{
     DataDirMetadata, DataLineage, DataLossKind, DataState, FenceReason, LastZxidAndDigest,
-    UnreplicatedRange, Zxid,
+    ServerSet, UnreplicatedRange, Zxid,
 };
 
 /// An event that changes the recovery state of a server's data.
@@ -38,14 +38,21 @@ pub enum RecoveryEvent {
 pub fn next_metadata(current: DataDirMetadata, event: RecoveryEvent) -> DataDirMetadata {
     use DataState::{Authoritative, Fenced, Forked, Healthy, Recovering, Unverified};
     let DataDirMetadata {
-        mut lineage, state, ..
+        mut lineage,
+        state,
+        mut joined_voters,
+        ..
     } = current;
     let mut fork = |since, tip| {
         lineage.fork = Some(UnreplicatedRange { since, tip });
         Forked
     };
     let state = match (state, event) {
-        (_, RecoveryEvent::Quarantined) => Recovering(DataLossKind::All),
+        (_, RecoveryEvent::Quarantined) => {
+            // The next leader may have other data.
+            joined_voters = ServerSet::default();
+            Recovering(DataLossKind::All)
+        }
         (Fenced(_), _) => state,
         (_, RecoveryEvent::DigestMismatch) => Fenced(FenceReason::Diverged),
         (_, RecoveryEvent::Synchronized(leader)) => {
@@ -84,6 +91,7 @@ pub fn next_metadata(current: DataDirMetadata, event: RecoveryEvent) -> DataDirM
     DataDirMetadata {
         lineage,
         state,
+        joined_voters,
         ..current
     }
 }

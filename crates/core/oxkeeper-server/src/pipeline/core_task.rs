@@ -333,6 +333,7 @@ impl CoreTask {
         status.state = Some(peer.state());
         status.data = peer.data_report();
         self.reporter.on_data_state(status.data);
+        status.voter_wait = peer.voter_wait().cloned();
         status.leader = peer.leader();
         status.upstream = peer.upstream();
         status.members = Some((Arc::clone(peer.config()), peer.role()));

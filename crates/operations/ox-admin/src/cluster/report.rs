@@ -212,6 +212,8 @@ impl ClusterService {
         if status.voter && self.is_uninitialized(&server).await {
             status.mark_as_uninitialized();
         }
+        status.election_wait = server.voter_wait.as_ref().map(ToString::to_string);
+        status.problems.extend(status.election_wait.clone());
         if let Some(zxid) = context.status.last_replicated_zxid() {
             let what = describe_former_member(zxid);
             status

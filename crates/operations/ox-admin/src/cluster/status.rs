@@ -127,6 +127,9 @@ pub struct MemberStatus {
     /// Facts that deserve attention, but do not affect the health.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Names the absent voters that the election waits for, because another voter has lost its data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub election_wait: Option<String>,
 }
 
 /// The data state of a member that is fenced or recovering.

@@ -71,6 +71,7 @@ impl DirectorySummary {
             lineage: self.metadata.lineage,
             state,
             tip: LastZxidAndDigest { zxid, digest: 0 },
+            ..DataStatus::default()
         })
     }
 

@@ -115,7 +115,11 @@ pub(super) fn check_quorum(
             list(&voters.unknown)
         ));
     } else {
-        let text = describe_lost_quorum(&voters, total);
+        let mut views = ensemble.views.values();
+        let text = match views.find_map(|view| view.election_wait.as_ref()) {
+            Some(wait) => format!("no leader: {wait}"),
+            None => describe_lost_quorum(&voters, total),
+        };
         return report
             .findings
             .push(Finding::new_problem(Id::Quorum1, text));

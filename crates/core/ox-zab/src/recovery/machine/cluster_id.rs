@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 
 use ox_proto::{
     ClusterId, DataDirMetadata, DataState, DataStatus, EnsembleConfig, LastZxidAndDigest,
-    Notification, PeerState, ServerId, Zxid,
+    Notification, PeerState, ServerId, ServerSet, Zxid,
 };
 
-use super::{MemberView, Recovery, RecoveryEffect};
+use super::{MemberView, Recovery, RecoveryEffect, RoleView};
 use crate::random::SeededRng;
 use crate::recovery::inherited_cluster_id;
 
@@ -27,6 +27,8 @@ pub(crate) struct Leadership {
     pub(crate) started_empty: bool,
     /// The learners that serve clients.
     pub(crate) learners: Vec<ServerId>,
+    /// Those of them that have stored a transaction, if the leader has any.
+    pub(crate) learners_with_data: ServerSet,
 }
 
 impl Recovery {
@@ -55,9 +57,20 @@ impl Recovery {
     }
 
     /// Handles the completion of the last outstanding disk request.
-    pub(crate) fn on_disk_requests_done(&mut self) {
-        if std::mem::take(&mut self.is_storing_cluster_id) {
-            self.effects.push(RecoveryEffect::AnnounceWithheldStatus);
+    pub(crate) fn on_disk_requests_done(&mut self, view: &MemberView<'_>) {
+        if !std::mem::take(&mut self.is_storing_cluster_id) {
+            return;
+        }
+        self.effects.push(RecoveryEffect::AnnounceWithheldStatus);
+        if !matches!(view.role, RoleView::Leading { .. }) {
+            return;
+        }
+        // An observer master that runs Apache ZooKeeper does not pass the announcement on.
+        let config = view.configs.committed();
+        for &id in config.members.keys() {
+            if !config.is_voter(id) && self.peer_status(id).is_some() {
+                self.effects.push(RecoveryEffect::SendStatus(id));
+            }
         }
     }
 
@@ -80,13 +93,14 @@ impl Recovery {
     }
 
     /// Handles a timer or the first write of an established leader: assigns the cluster ID if
-    /// possible, and records the term.
+    /// possible, and records the term and the joined voters.
     pub(crate) fn on_leader_tick(&mut self, view: &MemberView<'_>, leader: &Leadership, seed: u64) {
         // An empty cluster may still yield to a member with data, and would leave its ID on observers.
         if view.configs.has_pending_config() || self.status(view.history).is_empty() {
             return;
         }
         let mut metadata = self.startup.metadata;
+        metadata.joined_voters = self.joined_voters_of_leader(view, leader);
         if !metadata.lineage.cluster.is_assigned() {
             let Some(cluster) = self.choose_cluster_id(view, leader) else {
                 if !std::mem::replace(&mut self.has_logged_delay, true) {
@@ -95,7 +109,7 @@ impl Recovery {
                          connected, run Oxkeeper and report no conflicting ID"
                     );
                 }
-                return;
+                return self.store(metadata);
             };
             tracing::info!("assigned cluster ID {cluster}");
             metadata.lineage.cluster = cluster;

@@ -7,10 +7,11 @@
 //! observer master that does. Only in the second case do its votes have a status, which is used instead.
 
 use ox_proto::{
-    ClusterId, DataLineage, DataLossKind, DataState, DataStatus, LastZxidAndDigest, ServerId, Zxid,
+    ClusterId, DataDirMetadata, DataLineage, DataLossKind, DataState, DataStatus,
+    LastZxidAndDigest, Notification, PeerState, ServerId, Zxid,
 };
 
-use super::{MemberView, Recovery, RecoveryEffect};
+use super::{MemberView, Recovery, RecoveryEffect, RoleView};
 use crate::disconnect_reason::DisconnectReason;
 use crate::election::Vote;
 use crate::epochs::PersistedEpochs;
@@ -19,7 +20,7 @@ use crate::handshake::LeaderStatus;
 use crate::history::LogHistory;
 use crate::recovery::{
     AllowedSyncModes, PeerElectionStatus, RecoveryEvent, RefusalReason, has_pending_recovery,
-    is_disputed_tree,
+    is_disputed_tree, next_metadata,
 };
 
 /// The terms on which a member follows its leader.
@@ -31,6 +32,8 @@ pub(crate) struct Admission {
     /// Whether this member's ACKEPOCH may count towards the quorum.
     pub(crate) is_counted: bool,
     pub(crate) is_legacy_leader: bool,
+    /// Whether this member has no data, and did not start with an `initialize` file.
+    pub(crate) is_uninitialized: bool,
     /// Whether the tree must be compared with the leader's before NEWLEADER is acknowledged.
     pub(crate) compares_trees: bool,
     /// Whether the tree may differ from the leader's in a way that no transaction explains. A
@@ -54,6 +57,8 @@ pub(super) struct AdmittedLeader {
     cluster: ClusterId,
     /// Whether the local tree was loaded from a snapshot that this leader sent.
     pub(super) by_snapshot: bool,
+    /// The ID of a legacy leader.
+    legacy_server: Option<ServerId>,
 }
 
 /// What this member knows about the leader that has sent LEADERINFO.
@@ -134,6 +139,7 @@ impl Recovery {
             lineage,
             cluster: leader.cluster_id(),
             by_snapshot: false,
+            legacy_server: reported.is_none().then_some(vote.leader),
         });
         Some(self.build_admission(view, &leader, &ours, needs_snapshot, term_end))
     }
@@ -275,6 +281,7 @@ impl Recovery {
             // Otherwise ACKEPOCH reports all history, and the leader makes the comparison.
             is_counted: is_leader_current || !(needs_snapshot || is_log_lost),
             is_legacy_leader: leader.reported.is_none(),
+            is_uninitialized: ours.is_uninitialized,
             compares_trees: self.is_tree_unconfirmed
                 && status.is_some_and(|theirs| theirs.tip.digest != 0 && theirs.tip != tip),
             may_have_other_tree: self.is_tree_unconfirmed
@@ -334,6 +341,34 @@ impl Recovery {
         }
     }
 
+    /// Adopts the cluster ID that a legacy leader has assigned since it was admitted, if `vote` is
+    /// from that leader.
+    pub(super) fn adopt_cluster_id_from_vote(
+        &mut self,
+        view: &MemberView<'_>,
+        from: ServerId,
+        vote: &Notification,
+    ) {
+        let (RoleView::Learning { epoch }, Some(admitted), Some(status)) =
+            (view.role, &mut self.admitted, vote.data)
+        else {
+            return;
+        };
+        let is_from_leader = admitted.legacy_server == Some(from)
+            && vote.state == Some(PeerState::Leading)
+            && vote.peer_epoch == i64::from(epoch);
+        let is_new =
+            status.lineage.cluster.is_assigned() && !admitted.lineage.cluster.is_assigned();
+        if !is_from_leader || !is_new {
+            return;
+        }
+        tracing::info!("received cluster ID {}", status.lineage.cluster);
+        (admitted.status, admitted.lineage) = (Some(status), status.lineage);
+        if view.is_serving {
+            self.apply(RecoveryEvent::Synchronized(status.lineage));
+        }
+    }
+
     /// Handles the leader's announcement of its cluster ID and, unless it is legacy, its status.
     pub(crate) fn on_announcement(
         &mut self,
@@ -341,6 +376,13 @@ impl Recovery {
         cluster: ClusterId,
         status: Option<DataStatus>,
     ) {
+        let announced = DataDirMetadata {
+            joined_voters: self.joined_voters_with(view, status.unwrap_or_default().joined_voters),
+            ..self.startup.metadata
+        };
+        if !cluster.is_assigned() {
+            return self.store(announced);
+        }
         if status.is_some_and(|it| self.differs_from_leader(view, it.tip)) {
             return self.on_unconfirmed_tree_differs();
         }
@@ -363,8 +405,8 @@ impl Recovery {
         if ours != cluster {
             tracing::info!("received cluster ID {cluster}");
         }
-        let lineage = admitted.lineage;
-        self.apply(RecoveryEvent::Synchronized(lineage));
+        let event = RecoveryEvent::Synchronized(admitted.lineage);
+        self.store(next_metadata(announced, event));
     }
 
     /// Handles a learner that is about to disconnect from `leader`.

@@ -11,6 +11,7 @@ mod cluster_id;
 mod differing_trees;
 mod digests;
 mod following;
+mod joined_voters;
 mod terms;
 mod voting;
 
@@ -43,6 +44,8 @@ pub struct StartupState {
     /// The highest zxid that this member may have acknowledged before its newest transaction log
     /// was lost, if known.
     pub acked_up_to: Option<Zxid>,
+    /// Whether the data directory had an `initialize` file, which declares this member to be new.
+    pub is_initialized: bool,
     /// Whether the operator has requested a repair from the other members.
     pub repairs: bool,
     /// The Unix time of startup, in milliseconds.
@@ -107,6 +110,8 @@ pub(crate) enum RecoveryEffect {
     PublishStatus,
     /// Report the metadata to the learners from which the cluster ID was withheld.
     AnnounceWithheldStatus,
+    /// Report the metadata to this server on the election port.
+    SendStatus(ServerId),
     /// Leave the current role, and start an election.
     EndRole,
     /// Step down as leader, because the tree does not match the log.
@@ -189,15 +194,24 @@ impl Recovery {
 
     /// Returns the recovery state, cluster ID and last transaction of the local data.
     pub(crate) fn status(&self, history: &LogHistory) -> DataStatus {
-        let DataDirMetadata { lineage, state, .. } = self.startup.metadata;
+        let DataDirMetadata {
+            lineage,
+            state,
+            joined_voters,
+            ..
+        } = self.startup.metadata;
         let zxid = history.last_zxid();
         let is_current = self.applied.zxid == zxid && state.is_complete();
         let digest = if is_current { self.applied.digest } else { 0 };
-        DataStatus {
+        let mut status = DataStatus {
             lineage,
             state,
             tip: LastZxidAndDigest { zxid, digest },
-        }
+            joined_voters,
+            is_uninitialized: false,
+        };
+        status.is_uninitialized = status.is_empty() && !self.startup.is_initialized;
+        status
     }
 
     pub(crate) fn report(&self, history: &LogHistory, role: RoleView) -> DataStateReport {
@@ -245,7 +259,9 @@ impl Recovery {
         if before != metadata {
             self.request(DiskRequest::StoreMetadata(metadata));
         }
-        if (before.state, before.lineage) != (metadata.state, metadata.lineage) {
+        let published =
+            |stored: DataDirMetadata| (stored.state, stored.lineage, stored.joined_voters);
+        if published(before) != published(metadata) {
             self.effects.push(RecoveryEffect::PublishStatus);
         }
     }

@@ -133,13 +133,15 @@ impl Recovery {
             None if is_repairing && defers => (0, Zxid::ZERO),
             None => (-1, Vote::NO_DATABASE_ZXID),
         };
+        let refused_candidates = others()
+            .filter(|&id| is_refused(id, Candidate) || defers && !is_chosen(id))
+            .collect();
         VotingConstraints {
+            emptied: self.emptied_voters(view, &refused_candidates),
             status,
             rank,
             is_electable: !defers && status.state.is_complete(),
-            refused_candidates: others()
-                .filter(|&id| is_refused(id, Candidate) || defers && !is_chosen(id))
-                .collect(),
+            refused_candidates,
             refused_leaders: others().filter(|&id| is_refused(id, Elected)).collect(),
             disputed,
         }
@@ -160,6 +162,7 @@ impl Recovery {
         (record.status, record.epoch) = (vote.data, vote.peer_epoch);
         record.verified_cluster = verified_cluster.or(record.verified_cluster);
         self.revoke_outdated_authoritative_state(view);
+        self.adopt_cluster_id_from_vote(view, from, vote);
     }
 
     /// Discards the status of a disconnected peer, which may restart with different data.

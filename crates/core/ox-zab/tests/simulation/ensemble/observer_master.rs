@@ -253,7 +253,9 @@ fn observer_is_synchronized_from_follower_history() {
     assert_eq!(sent, [up_to_date, (PacketType::Inform, zxid_in_epoch_1(4))]);
     world.send_from_fake_learner(learner, ack_packet(EPOCH_START));
     world.run_for(1000);
-    let pings = packet_types_and_zxids(&world.take_received(learner));
+    let mut pings = packet_types_and_zxids(&world.take_received(learner));
+    // The joined voters are announced with a negative zxid.
+    pings.retain(|&(_, zxid)| zxid >= Zxid::ZERO);
     assert!((2..=3).contains(&pings.len()), "{pings:?}");
     assert!(
         pings

@@ -42,6 +42,7 @@ fn build_data_status(state: DataState, cluster: u64, tip: LastZxidAndDigest) -> 
         lineage,
         state,
         tip,
+        ..DataStatus::default()
     }
 }
 
