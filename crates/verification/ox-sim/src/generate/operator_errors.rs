@@ -23,7 +23,10 @@ pub(super) fn generate_operator_error_faults(
         let until = (at + random.next_in_range(1000, 6_000_000)).min(end_time - 500_000);
         let loses_logs = matches!(
             operator_error,
-            OperatorError::NoNewestLog | OperatorError::NoLogs | OperatorError::NoLogDir
+            OperatorError::NoNewestLog
+                | OperatorError::NoLogs
+                | OperatorError::NoLogDir
+                | OperatorError::Wipe
         );
         let fault = InjectedFault::OperatorError(FaultTarget::Node(node_index), operator_error);
         list.push(ScheduledFault { at, until, fault });
@@ -71,6 +74,9 @@ pub(super) fn generate_recovery_scenario(
         list.push(RecoveryScenarioAction::Intrude(
             1000 + u32::try_from(random.next_below(60_000)).expect("small"),
         ));
+    }
+    if random.chance_percent(20) {
+        list.extend(generate_lost_disks(random, setup.voters));
     }
     // A mild drill affects one member at a time, so it often stays within the fault model.
     let is_mild = random.chance_percent(35);
@@ -151,6 +157,30 @@ pub(super) fn generate_recovery_scenario(
                 RecoveryScenarioAction::Wait(random.next_in_range(1000, 4_000_000)),
             ]);
         }
+    }
+    list
+}
+
+/// Generates the loss of a minority of the disks, after a write that only a bare quorum has. The
+/// members then start in any order.
+fn generate_lost_disks(random: &mut SeededRng, voters: usize) -> Vec<RecoveryScenarioAction> {
+    use RecoveryScenarioAction::{Start, Stop, StopAll, Wait, Write};
+    let minority = (voters - 1) / 2;
+    let first = random.next_below(voters);
+    let node = |offset| (first + offset) % voters;
+    let mut list = vec![Write];
+    list.extend((0..minority).map(|offset| Stop(node(offset), generate_shutdown(random))));
+    list.extend([Wait(2_000_000), Write, StopAll(generate_shutdown(random))]);
+    let wipe = |offset| RecoveryScenarioAction::OperatorError(node(offset), OperatorError::Wipe);
+    list.extend((minority..2 * minority).map(wipe));
+    let mut stopped = Vec::from_iter(0..voters);
+    while !stopped.is_empty() {
+        let node_index = stopped.swap_remove(random.next_below(stopped.len()));
+        list.extend([
+            Start(node_index),
+            Wait(random.next_in_range(1000, 2_000_000)),
+            Write,
+        ]);
     }
     list
 }

@@ -200,6 +200,18 @@ impl ZabInvariantChecker {
         self.is_quorum(|other, view| other != node_index && view.is_intact())
     }
 
+    /// Returns whether the ensemble tolerates the loss of this server's disk, provided that the
+    /// other members know that it has held data.
+    pub(crate) fn tolerates_recognized_wipe(&self, node_index: NodeIndex) -> bool {
+        self.tolerates_detected_loss(node_index) && !self.could_revive_old_config(node_index)
+    }
+
+    /// Returns whether a server's directory has no transaction and no epoch.
+    pub(crate) fn is_empty(&self, node_index: NodeIndex) -> bool {
+        let view = &self.views[node_index];
+        view.log.is_empty() && view.current == 0 && !view.is_foreign
+    }
+
     /// Returns whether the ensemble tolerates the loss of this server's newest log.
     pub(crate) fn tolerates_log_loss(&self, node_index: NodeIndex) -> bool {
         if self.views[node_index].is_copy {

@@ -11,7 +11,7 @@ use crate::disk::{CorruptionKind, DataFiles};
 use crate::invariants::{DataLoss, DirectoryModel};
 use crate::node::{
     DATA_LOG_DIR, build_foreign_directory, build_tampered_directory, is_metadata, is_quarantined,
-    metadata_path,
+    metadata_path, server_id_for_node,
 };
 use crate::plan::{OperatorError, ShutdownKind};
 
@@ -113,7 +113,12 @@ impl Simulation {
             | OperatorError::NoSnapshots
             | OperatorError::TruncatedMetadata(_)
             | OperatorError::CorruptMetadata => checks.tolerates_detected_loss(node_index),
-            OperatorError::Wipe | OperatorError::Old | OperatorError::Corrupt(..) => {
+            OperatorError::Wipe => {
+                checks.tolerates_silent_loss(node_index)
+                    || checks.tolerates_recognized_wipe(node_index)
+                        && self.peers_know_that_voter_joined(node_index)
+            }
+            OperatorError::Old | OperatorError::Corrupt(..) => {
                 checks.tolerates_silent_loss(node_index)
             }
             // Without its metadata, a foreign or incomplete directory is trusted like one written
@@ -168,6 +173,23 @@ impl Simulation {
             .iter()
             .filter(|node| node.node_index != node_index);
         peers.all(|node| node.has_cluster_id(&self.env))
+    }
+
+    /// Returns whether every other server has durably recorded that this voter has joined, or is
+    /// empty itself.
+    fn peers_know_that_voter_joined(&self, node_index: usize) -> bool {
+        let voter = server_id_for_node(node_index);
+        let mut peers = self
+            .nodes
+            .iter()
+            .filter(|node| node.node_index != node_index);
+        peers.all(|node| {
+            let has_record = node
+                .stored_metadata(&self.env)
+                .joined_voters
+                .contains(voter);
+            has_record && !node.disk.skips_syncs() || self.env.invariants.is_empty(node.node_index)
+        })
     }
 
     /// Stops the members whose directories the operator error modifies, and returns them.

@@ -12,6 +12,7 @@ use ox_proto::{
     ClusterId, DataDirMetadata, DataState, EnsembleConfig, FenceReason, RecoveryCommand, ServerId,
     Zxid,
 };
+use ox_zab::contains_quorum;
 use ox_zab::recovery::{RecoveryEvent, next_metadata};
 
 use super::directory::{Directory, History, Software, build_write, hash_of};
@@ -80,12 +81,19 @@ pub(super) struct ModelState {
     pub(super) is_rolled_back: bool,
     /// Whether the operator has done anything that justifies fencing a member.
     pub(super) is_damaged: bool,
+    /// The members that have not served since their disks were lost.
+    pub(super) wiped: BTreeSet<ServerId>,
+    /// Whether a directory was changed in any other way.
+    pub(super) has_other_damage: bool,
 }
 
 impl ModelState {
     /// Returns three empty voters and the given number of observers.
     fn new(observers: i64) -> Self {
-        let config = ensemble_config(3, observers);
+        Self::with_config(ensemble_config(3, observers))
+    }
+
+    fn with_config(config: Arc<EnsembleConfig>) -> Self {
         let dir = Directory {
             config: Arc::clone(&config),
             ..Directory::default()
@@ -139,6 +147,7 @@ impl ModelState {
                 start(&mut run, members);
                 self.check_tree_choice(&run, members);
                 run.propose(None);
+                run.await_heartbeat();
                 if members.len() == self.dirs.len() {
                     self.check_availability(&run);
                 }
@@ -250,7 +259,8 @@ impl ModelState {
     fn check_availability(&self, run: &Run) {
         // As in Apache ZooKeeper, an interrupted reconfiguration can leave no server electable.
         let may_stall = self.is_reconfig_enabled && run.leader().is_none();
-        if !self.is_damaged && !may_stall {
+        let has_only_lost_disks = !self.has_other_damage && !self.is_rolled_back;
+        if (!self.is_damaged || has_only_lost_disks) && !may_stall {
             assert_all_serve(run, &self.served, "a healthy member does not serve");
         }
         for (id, forked) in &self.dirs {
@@ -374,7 +384,11 @@ impl ModelState {
                     .push(build_write(tip.zxid.next()?, self.step));
                 dir.classify(None);
             }
-            Change::Wipe => dir = empty,
+            Change::Wipe => {
+                self.is_rolled_back |= !self.tolerates_wipe(id);
+                self.wiped.insert(id);
+                dir = empty;
+            }
             Change::CopyOf(source) => dir = self.dirs[&source].clone(),
             Change::Install(software) => dir.software = software,
         }
@@ -384,10 +398,28 @@ impl ModelState {
         );
         self.is_rolled_back |= matches!(
             change,
-            Change::Wipe | Change::CopyOf(_) | Change::Foreign { has_id: false }
+            Change::CopyOf(_) | Change::Foreign { has_id: false }
         );
+        self.is_rolled_back |= !matches!(change, Change::Wipe) && !self.wiped.is_empty();
+        self.has_other_damage |= !matches!(change, Change::Wipe);
         self.dirs.insert(id, dir);
         Some(self)
+    }
+
+    /// Returns whether a quorum of disks survives the loss of `id`'s, and each has recorded that
+    /// `id` has joined.
+    fn tolerates_wipe(&self, id: ServerId) -> bool {
+        let survivors = self
+            .dirs
+            .iter()
+            .filter(|(other, _)| **other != id && !self.wiped.contains(other));
+        let quorum = survivors.clone().map(|(other, _)| *other).collect();
+        !self.has_other_damage
+            && survivors.into_iter().all(|(_, dir)| {
+                let mut configs = dir.pending_config.iter().chain([&*dir.config]);
+                dir.metadata.joined_voters.contains(id)
+                    && configs.all(|config| contains_quorum(config, &quorum))
+            })
     }
 }
 
@@ -478,6 +510,31 @@ fn lost_logs() -> Scenario {
         },
         actions,
     )
+}
+
+/// One of three members loses its disk.
+fn lost_disk() -> Scenario {
+    let mut actions = elections();
+    actions.extend(voters().map(|id| Action::Change(id, Change::Wipe)));
+    let mut state = after_first_write(&ModelState::new(0), &[1, 2, 3]);
+    state.crashes = 1;
+    (state, actions)
+}
+
+/// Two of five members lose their disks, after a write that the last two have missed.
+fn two_lost_disks() -> Scenario {
+    let state = ModelState::with_config(ensemble_config(5, 0));
+    let state = after_first_write(&after_first_write(&state, &[1, 2, 3, 4, 5]), &[1, 2, 3]);
+    let writes = [
+        &[1, 4, 5][..],
+        &[1, 2, 4],
+        &[2, 3, 4],
+        &[1, 2, 4, 5],
+        &[2, 3, 4, 5],
+        &[1, 2, 3, 4, 5],
+    ];
+    let wipes = [1, 2, 4].map(|id| Action::Change(ServerId(id), Change::Wipe));
+    (state, [&writes.map(Action::Write)[..], &wipes].concat())
 }
 
 /// Apache ZooKeeper has written the data, and members are migrated, rolled back or lose metadata.
@@ -629,6 +686,8 @@ macro_rules! scenarios {
 scenarios! {
     operator_errors: 3, 4;
     lost_logs: 3, 4;
+    lost_disk: 3, 5;
+    two_lost_disks: 3, 5;
     migration: 2, 4;
     differing_trees: 3, 4;
     lost_cluster_id: 2, 3;

@@ -188,6 +188,13 @@ impl Run {
         self.settle();
     }
 
+    /// Runs the leader's next timer, at which it records the voters that have joined.
+    pub(super) fn await_heartbeat(&mut self) {
+        let Some(leader) = self.leader() else { return };
+        self.now = self.processes[&leader].peer.poll_timeout().unwrap();
+        self.settle();
+    }
+
     /// Starts a leadership transfer that no election follows.
     pub(super) fn hand_over(&mut self) {
         let Some(leader) = self.leader() else { return };
@@ -273,6 +280,7 @@ impl Run {
             }
             CoreAction::Serve { role, .. } => {
                 process.role = Some(role);
+                self.state.wiped.remove(&id);
                 if role == ServingRole::Leading {
                     self.state.on_served_by_leader(&process.database);
                 }
