@@ -18,7 +18,7 @@ use ox_txnlog::IoFailure;
 
 use super::advice::{self, Majority};
 use super::summary::{DirectorySummary, ExtraTransactions, LogComparison, report_io_error};
-use super::unrelated::report_histories;
+use super::unrelated::{have_unrelated_trees, report_histories};
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
@@ -64,7 +64,7 @@ pub(super) fn compare_directories(
     }
     let (mut others, mut agreeing) = (Vec::new(), usize::from(best.is_intact));
     for other in summaries.iter().filter(|other| other.place != best.place) {
-        let comparison = match compare_logs(best, other, last) {
+        let comparison = match compare_logs(best, other, last, ScanExtent::All) {
             Ok(comparison) => comparison,
             Err(failure) => return report_io_error(report, &failure),
         };
@@ -127,7 +127,8 @@ fn group_by_history(
     Ok(histories)
 }
 
-/// Returns whether the cluster IDs or the logs prove that two directories have no transaction in common.
+/// Returns whether the cluster IDs, the logs or the trees show that two directories have no transaction
+/// in common.
 fn are_unrelated(one: &DirectorySummary, other: &DirectorySummary) -> Result<bool, IoFailure> {
     if one.conflicts_with(other) {
         return Ok(true);
@@ -135,13 +136,16 @@ fn are_unrelated(one: &DirectorySummary, other: &DirectorySummary) -> Result<boo
     let mut pair = [one, other];
     pair.sort_by_key(|one| one.last.map(|(zxid, _)| zxid));
     let [older, newer] = pair;
-    match newer.last {
-        Some((last, _)) if may_be_unrelated(one, other) => {
-            let comparison = compare_logs(newer, older, last)?;
-            Ok(comparison.overlaps && comparison.shared.is_none())
-        }
-        _ => Ok(false),
-    }
+    let lacks_id = pair
+        .iter()
+        .any(|one| !one.metadata.lineage.cluster.is_assigned());
+    let is_forked = may_be_unrelated(one, other);
+    let Some((last, _)) = newer.last.filter(|_| lacks_id || is_forked) else {
+        return Ok(false);
+    };
+    let logs = compare_logs(newer, older, last, ScanExtent::UntilShared)?;
+    Ok(logs.shared.is_none()
+        && (is_forked && logs.overlaps || lacks_id && have_unrelated_trees(older, newer, &logs)))
 }
 
 /// Returns whether the servers would refuse each other, and one has never been part of an ensemble.
@@ -259,11 +263,20 @@ fn is_explained_by_logs(
     ends.contains(&comparison.shared)
 }
 
+/// How far two directories' logs are compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScanExtent {
+    All,
+    /// Up to the first transaction that both have.
+    UntilShared,
+}
+
 /// Compares the transaction logs of two directories. `last_zxid` is the last zxid in `best`.
 fn compare_logs(
     best: &DirectorySummary,
     other: &DirectorySummary,
     last_zxid: Zxid,
+    extent: ScanExtent,
 ) -> Result<LogComparison, IoFailure> {
     let mut comparison = LogComparison::default();
     let open = |one: &DirectorySummary| {
@@ -300,6 +313,9 @@ fn compare_logs(
             _ if zxid > last_zxid => &mut comparison.beyond,
             Some(our) if (&our.header, &our.txn) == (&their.header, &their.txn) => {
                 comparison.shared = Some(zxid);
+                if extent == ScanExtent::UntilShared {
+                    break;
+                }
                 continue;
             }
             Some(our) if our.header.zxid == zxid => {
