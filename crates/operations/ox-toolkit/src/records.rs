@@ -42,9 +42,9 @@ pub struct RecordCursor<'a> {
     damage: Option<String>,
     /// Like `damage`, but only if an interrupted write cannot explain it.
     corruption: Option<String>,
-    /// The path of the last log file that was read to its end, and the offset just past its last
-    /// record.
-    end: Option<(PathBuf, u64)>,
+    /// The offset just past the last record of the last log that was read to its end, and of each
+    /// later file. A file that is empty, or is not a log, ends at offset 0.
+    ends: Vec<(PathBuf, u64)>,
     /// The headers of the most recent records, in order.
     recent: VecDeque<TxnHeader>,
 }
@@ -80,15 +80,14 @@ impl<'a> RecordCursor<'a> {
             started: after.is_none(),
             damage: None,
             corruption: None,
-            end: None,
+            ends: Vec::new(),
             recent: VecDeque::new(),
         }
     }
 
-    /// Returns the path and end offset of the last log file that was read to its end.
-    pub fn last_log_end(&self) -> Option<(&Path, u64)> {
-        let end = self.end.as_ref();
-        end.map(|(path, offset)| (path.as_path(), *offset))
+    /// Returns the paths and end offsets of the newest logs, once the last record has been read.
+    pub fn newest_log_ends(&self) -> &[(PathBuf, u64)] {
+        &self.ends
     }
 
     /// Returns the next record, or `None` after the last one.
@@ -99,6 +98,7 @@ impl<'a> RecordCursor<'a> {
                     return Ok(None);
                 };
                 self.files = rest;
+                self.ends.push((path.clone(), 0));
                 match LogFilesCursor::open(path) {
                     Ok(log) => self.log = Some(log),
                     Err(PathError::Io(error)) => return Err(error),
@@ -108,7 +108,7 @@ impl<'a> RecordCursor<'a> {
             };
             let found = log.next_item()?;
             if let Some(LogItem::End { offset, .. }) = found {
-                self.end = Some((log.path().to_path_buf(), offset));
+                self.ends = vec![(log.path().to_path_buf(), offset)];
             }
             let region = match found {
                 Some(LogItem::Record { record, .. }) => {

@@ -197,7 +197,7 @@ impl RebuiltState {
         // Read the sync markers first, so that the logs cannot legitimately be shorter.
         let recorded = DurableLogPositions::read(directory)?;
         let mut past = Self::load_base_snapshot(directory, MAX_ZXID)?;
-        let end = match past.replay_logs(directory, MAX_ZXID) {
+        let ends = match past.replay_logs(directory, MAX_ZXID) {
             Err(missing @ RestoreError::Missing { .. }) => return Ok((past, Some(missing))),
             replayed => replayed?,
         };
@@ -218,7 +218,7 @@ impl RebuiltState {
                 )
             })
         });
-        let why = why.or_else(|| recorded.describe_missing_data(directory, end.as_ref()));
+        let why = why.or_else(|| recorded.describe_missing_data(directory, &ends));
         Ok((past, why.map(|why| RestoreError::MissingTail { why })))
     }
 
@@ -262,8 +262,8 @@ impl RebuiltState {
         write(&bytes)
     }
 
-    /// Applies log records up to the zxid `target_zxid`. If all logs were read, returns the path and end
-    /// offset of the last one.
+    /// Applies log records up to the zxid `target_zxid`. If all logs were read, returns the paths and end
+    /// offsets of the newest ones.
     fn replay_logs(
         &mut self,
         directory: &DataDirListing,
@@ -275,12 +275,11 @@ impl RebuiltState {
                 && self.tree.last_zxid() < target_zxid
                 && target_zxid.counter() > 0;
             if entry.record.header.zxid > target_zxid && !is_target_lost {
-                return Ok(None);
+                return Ok(Vec::new());
             }
             self.apply_and_verify_entry(entry)?;
         }
-        let end = records.last_log_end();
-        Ok(end.map(|(path, offset)| (path.to_path_buf(), offset)))
+        Ok(records.newest_log_ends().to_vec())
     }
 
     /// Loads the newest snapshot that contains no changes after `target_zxid`. Returns an empty

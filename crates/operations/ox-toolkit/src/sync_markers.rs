@@ -32,11 +32,11 @@ impl DurableLogPositions {
     }
 
     /// Describes any log data that was synced to disk but is now missing, or returns `None` if
-    /// nothing is missing. `last_log_end` is the path and end offset of the last log.
+    /// nothing is missing. `log_ends` has the paths and end offsets of the newest logs.
     pub fn describe_missing_data(
         &self,
         directory: &DataDirListing,
-        last_log_end: Option<&(PathBuf, u64)>,
+        log_ends: &[(PathBuf, u64)],
     ) -> Option<String> {
         let newest = directory.logs.last().map(|&(_, zxid)| zxid);
         self.0
@@ -45,9 +45,10 @@ impl DurableLogPositions {
                 if newest < parse_log_name(log.as_ref()) {
                     return Some(format!("the newest log {log} is missing"));
                 }
-                let (path, last_log_end) = last_log_end
-                    .filter(|(path, last_log_end)| path.ends_with(log) && last_log_end < offset)?;
-                let place = format_location(path, *last_log_end);
+                let (path, end) = log_ends
+                    .iter()
+                    .find(|(path, end)| path.ends_with(log) && end < offset)?;
+                let place = format_location(path, *end);
                 Some(format!(
                     "{place}: synced data is corrupt up to offset {offset}"
                 ))

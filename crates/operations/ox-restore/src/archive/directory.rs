@@ -173,10 +173,7 @@ impl BackupSource {
                 "transaction {known} is no longer in the logs"
             )));
         }
-        let end = records
-            .last_log_end()
-            .map(|(path, offset)| (path.to_path_buf(), offset));
-        if let Some(why) = recorded.describe_missing_data(&directory, end.as_ref()) {
+        if let Some(why) = recorded.describe_missing_data(&directory, records.newest_log_ends()) {
             return Err(RestoreError::MissingTail { why }.into());
         }
         if let Some(why) = records.describe_missing_tail(&recorded)? {

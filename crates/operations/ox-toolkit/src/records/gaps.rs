@@ -20,8 +20,8 @@ impl RecordCursor<'_> {
         self,
         durable: &DurableLogPositions,
     ) -> Result<Option<String>, DirectoryError> {
-        let (last, end) = (self.last, self.end.as_ref());
-        let why = if let Some(why) = durable.describe_missing_data(self.directory, end) {
+        let last = self.last;
+        let why = if let Some(why) = durable.describe_missing_data(self.directory, &self.ends) {
             why
         } else if let Some(why) = self.corruption {
             why
