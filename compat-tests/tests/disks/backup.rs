@@ -99,7 +99,12 @@ fn restore_ensemble(
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(work_dir);
     for sid in ensemble.server_ids() {
-        restore_member(&ensemble, sid, backups);
+        // Ending the sessions would change the zxid and the digest.
+        restore_member(
+            &ensemble,
+            sid,
+            &[backups, &["--end-sessions=false"]].concat(),
+        );
     }
     ensemble.start_all()?;
     for sid in ensemble.server_ids() {

@@ -1,12 +1,13 @@
 //! Takes every kind of backup, restores it in every way, and undoes changes.
 
 use std::fs;
+use std::net::TcpStream;
 
 use compat_tests::suite::SkipReason;
 
 use super::host::Host;
 use super::page::Page;
-use super::site::{Site, assert_serves};
+use super::site::{Site, ZNODE, assert_serves};
 
 /// A substitute for `aws s3 cp` that keeps the objects in the working directory.
 const AWS: &str =
@@ -83,8 +84,13 @@ fn make_copies(page: &mut Page, copying: &mut Page, site: &Site) {
     site.write("copied");
     check_copy(&copying.block("oxkeeper copy"), "copied");
 
-    let _server = scratch.spawn(page.inline("oxkeeper serve 2181 drill"));
-    assert_serves(scratch, "Monday");
+    let _server = scratch.spawn(&page.block("serve drill/zoo.cfg"));
+    let read = format!("oxkeeper shell -q -server 127.0.0.1:2181 get {ZNODE}");
+    ox_launch::wait_for("the drill's server", || {
+        (scratch.try_run(&read).1.trim() == "Monday").then_some(())
+    });
+    let remote = TcpStream::connect(scratch.address);
+    assert!(remote.is_err(), "the drill's server accepts remote clients");
 }
 
 fn restore_points_in_time(page: &mut Page, site: &Site) {

@@ -122,7 +122,7 @@ pub(super) fn compare_is_inconclusive_without_logs() -> Result<(), SkipReason> {
     }
     run(dir, "backup copy.cfg c.tar --data-log-dir logs").expect_exit(0, &[]);
     run(dir, "compare b.tar c.tar --ignore-stat").expect_exit(0, &["equal"]);
-    run(dir, "restore b.tar --to restored").expect_exit(0, &[]);
+    run(dir, "restore b.tar --to restored --end-sessions=false").expect_exit(0, &[]);
     write_file(
         dir.join("copy.cfg"),
         &format!("clientPort={}\ndataDir=restored\n", address.port()),

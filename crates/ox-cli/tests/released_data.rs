@@ -87,8 +87,8 @@ fn standalone_opens(release: &Release) {
 
 fn backups_open(release: &Release) {
     release.run_oxkeeper("backup verify base.tar incremental.tar full.tar");
-    release.run_oxkeeper("restore base.tar incremental.tar --to from-chain");
-    release.run_oxkeeper("restore full.tar --to from-full");
+    release.run_oxkeeper("restore base.tar incremental.tar --to from-chain --end-sessions=false");
+    release.run_oxkeeper("restore full.tar --to from-full --end-sessions=false");
     fs::create_dir(release.path("unpacked")).unwrap();
     release.run("tar", &["-xf", "full.tar", "-C", "unpacked"]);
     for name in ["from-chain", "from-full", "unpacked", "restored"] {

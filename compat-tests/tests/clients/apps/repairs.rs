@@ -275,7 +275,7 @@ fn restore_backup(run: &mut ScenarioRun, backup: &str) -> Result<(), SkipReason>
         let current = run.ensemble.data_dir(sid);
         fs::rename(&current, before(run, sid)).expect("move the data away");
         let data = current.parent().expect("dataDir").display().to_string();
-        oxkeeper(&["restore", backup, "--to", &data, "--end-sessions"], 0);
+        oxkeeper(&["restore", backup, "--to", &data], 0);
     }
     run.ensemble.start_all()?;
     let before = before(run, leader).display().to_string();

@@ -187,12 +187,10 @@ fn standalone_server_is_saved(fault: &str) -> Result<(), SkipReason> {
     advice.assert_contains("stop the server. Move `version-2` out of dataDir");
     standalone.server.terminate();
     shell(home, "mv data/version-2 before", 0);
-    advice.run("oxkeeper restore");
+    advice
+        .run("oxkeeper restore")
+        .assert_contains("Ended 1 session and deleted 1 ephemeral znode");
     let server = standalone.setup.start()?;
-    let mut client = Client::connect(server.address());
-    let (_, stat) = client.get("/ephemeral").expect("the session is kept");
-    assert_ne!(stat.ephemeral_owner, 0);
-    standalone.writes.0.insert("ephemeral".to_owned());
     standalone.writes.assert_served_by(server.address());
     shell(home, "oxkeeper cluster status zoo.cfg", 0);
     Ok(())

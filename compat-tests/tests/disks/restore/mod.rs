@@ -34,7 +34,8 @@ use rand::RngExt;
 use model::StateModel;
 use sessions::{
     apache_members_agree_if_only_some_end_sessions, members_agree_if_only_some_end_sessions,
-    running_clients_expire_after_restore,
+    recovery_ends_sessions_on_apache_members, recovery_ends_sessions_on_every_member,
+    running_clients_expire_after_restore, standalone_recovery_keeps_sessions_only_on_request,
 };
 use undo::guards::{
     only_a_restore_into_a_server_is_limited_to_half_the_memory,
@@ -63,6 +64,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
         running_clients_expire_after_restore,
         members_agree_if_only_some_end_sessions,
         apache_members_agree_if_only_some_end_sessions,
+        recovery_ends_sessions_on_every_member,
+        recovery_ends_sessions_on_apache_members,
+        standalone_recovery_keeps_sessions_only_on_request,
         repeated_deletion_is_attributed_and_undone,
         undone_deletion_keeps_versions_and_counters,
         bad_deployment_is_reverted_except_for_a_fix,
@@ -125,7 +129,15 @@ fn apache_opens_every_earlier_state() -> Result<(), SkipReason> {
         let restored = home.path().join(format!("restored-{round}"));
         let at = format!("{zxid:#x}");
         let to = restored.to_str().expect("the path is valid UTF-8");
-        expect_success(&["restore", data_dir, "--at", &at, "--to", to]);
+        expect_success(&[
+            "restore",
+            data_dir,
+            "--at",
+            &at,
+            "--to",
+            to,
+            "--end-sessions=false",
+        ]);
         let opened = server_setup(
             ServerKind::reference(),
             &home.path().join(format!("apache-{round}")),
@@ -367,7 +379,7 @@ fn restored_files_are_private() -> Result<(), SkipReason> {
     for (name, mode) in [
         (".", 0o700),
         ("version-2", 0o700),
-        ("version-2/snapshot.2", 0o600),
+        ("version-2/snapshot.40000002", 0o600),
     ] {
         let found = fs::metadata(new.join(name)).expect("read the file metadata");
         assert_eq!(found.permissions().mode() & 0o777, mode, "{name}");

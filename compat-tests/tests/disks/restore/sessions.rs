@@ -1,17 +1,17 @@
-//! Tests `restore --end-sessions`.
+//! Tests that `restore --to` and `recover` end the sessions.
 
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::programs::{
     ClientProgram, driver_source_path, expect_exit, expect_success, java_command, kazoo_command,
 };
-use compat_tests::server::ServerKind;
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, PERSISTENT_WITH_TTL, create_ttl_body, op};
-use compat_tests::{cache, jvm};
+use compat_tests::{cache, jvm, txnlog};
 
 /// No session times out during a test, on the server or in the client.
 const TIMEOUT_MS: i32 = 900_000;
@@ -46,7 +46,7 @@ fn back_up(ensemble: &Ensemble) -> String {
     file
 }
 
-/// Stops and restores all members, those in `ending` with `--end-sessions`.
+/// Stops and restores all members, and keeps the sessions on those that are not in `ending`.
 fn restore(ensemble: &mut Ensemble, backup: &str, ending: &[ServerId]) {
     for sid in ensemble.active_members() {
         ensemble.kill(sid);
@@ -56,13 +56,9 @@ fn restore(ensemble: &mut Ensemble, backup: &str, ending: &[ServerId]) {
         fs::remove_dir_all(&files).expect("remove the directory");
         let to = files.parent().expect("the dataDir").display().to_string();
         let mut command = vec!["restore", backup, "--to", &to];
-        command.extend(ending.contains(&sid).then_some("--end-sessions"));
+        command.extend((!ending.contains(&sid)).then_some("--end-sessions=false"));
         let text = expect_exit(&command, 0, &[]);
-        assert_ne!(
-            text.contains("restart all clients"),
-            ending.contains(&sid),
-            "{text}"
-        );
+        assert_eq!(text.contains("Ended "), ending.contains(&sid), "{text}");
     }
 }
 
@@ -144,6 +140,84 @@ fn assert_members_agree(kind: ServerKind, rounds: &[&[ServerId]]) -> Result<(), 
             ensemble.assert_members_consistent().contains_key("/lock"),
             is_kept
         );
+    }
+    Ok(())
+}
+
+pub(super) fn recovery_ends_sessions_on_every_member() -> Result<(), SkipReason> {
+    assert_recovery_ends_sessions(ServerKind::under_test())
+}
+
+/// Apache ZooKeeper ignores the new cluster ID, and catches up from the recovered member's log.
+pub(super) fn recovery_ends_sessions_on_apache_members() -> Result<(), SkipReason> {
+    assert_recovery_ends_sessions(ServerKind::reference())
+}
+
+/// Recovers from member 3, which has missed the second of a client's two locks.
+fn assert_recovery_ends_sessions(kind: ServerKind) -> Result<(), SkipReason> {
+    let (mut ensemble, mut client) = start_ensemble(kind)?;
+    client.create("/kept", b"", 0);
+    client.create("/lock", b"", 1);
+    let (_, stat) = client.get("/lock").expect("the lock exists");
+    let session = stat.ephemeral_owner;
+    let zxid = ensemble.wait_for_same_zxid();
+    txnlog::wait_until_logged(&ensemble.data_dir(3), zxid);
+    ensemble.stop(3);
+    let mut client = wait_for("a new session", || {
+        Client::open_session(ensemble.client_address(1), TIMEOUT_MS).ok()
+    });
+    client.create("/lost", b"", 1);
+    ensemble.stop_all();
+
+    let config = ensemble.home_dir(3).join("zoo.cfg").display().to_string();
+    expect_exit(&["recover", &config], 3, &["Ends: all sessions"]);
+    expect_exit(&["recover", &config, "--yes"], 0, &["Ended 1 session."]);
+    expect_exit(
+        &["history", &config, "/lock"],
+        0,
+        &["deleted on session close"],
+    );
+    ensemble.start(3)?;
+    for sid in [1, 2] {
+        ensemble.request_repair(sid);
+        ensemble.start(sid)?;
+        ensemble.wait_until_serving(sid);
+    }
+    // Check before any write, whose digest could trigger a repair.
+    for sid in ensemble.server_ids() {
+        ensemble.wait_until_serving(sid);
+        let dump = ensemble.send_four_letter_word(sid, "dump");
+        assert!(!dump.contains(&format!("{session:#x}")), "{sid}: {dump}");
+    }
+    let znodes = ensemble.assert_members_consistent();
+    let found = ["/kept", "/lock", "/lost"].map(|path| znodes.contains_key(path));
+    assert_eq!(found, [true, false, false]);
+    Ok(())
+}
+
+pub(super) fn standalone_recovery_keeps_sessions_only_on_request() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::under_test(), home.path())
+        .with_config("maxSessionTimeout", &TIMEOUT_MS.to_string());
+    let server = setup.start()?;
+    let mut client = Client::open_session(server.address(), TIMEOUT_MS).expect("open a session");
+    client.create("/lock", b"", 1);
+    server.kill();
+    let config = home.path().join("zoo.cfg").display().to_string();
+    for (options, is_kept) in [(&["--end-sessions=false"][..], true), (&[], false)] {
+        let command = [&["recover", &config, "--yes", "--json"], options].concat();
+        let output = expect_exit(&command, 0, &[]);
+        assert_eq!(
+            output.contains(r#""endedSessions":1"#),
+            !is_kept,
+            "{output}"
+        );
+        let server = setup.start()?;
+        let mut client = Client::connect(server.address());
+        assert_eq!(client.get("/lock").is_some(), is_kept);
+        client.close();
+        server.terminate();
+        expect_exit(&["doctor", "check", &config, "--digests"], 0, &[]);
     }
     Ok(())
 }

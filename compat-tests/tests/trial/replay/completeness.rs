@@ -253,7 +253,11 @@ fn logs_without_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
         (3, 0, "deleted on session close"),
         (4, 3, "1 older session"),
     ] {
-        run(dir, &format!("restore old --at {zxid:#x} --to at{zxid}")).expect_exit(0, &[]);
+        run(
+            dir,
+            &format!("restore old --at {zxid:#x} --to at{zxid} --end-sessions=false"),
+        )
+        .expect_exit(0, &[]);
         write_log(
             &dir.join(format!("at{zxid}/version-2")),
             4,
@@ -289,7 +293,11 @@ fn logs_with_shortened_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
         txns.push(close.clone());
         write_log(&dir.join("old"), 1, 1, 0, txns);
         let zxid = owned + 3;
-        run(dir, &format!("restore old --at {zxid:#x} --to new")).expect_exit(0, &[]);
+        run(
+            dir,
+            &format!("restore old --at {zxid:#x} --to new --end-sessions=false"),
+        )
+        .expect_exit(0, &[]);
         write_log(&dir.join("new/version-2"), zxid, 1, 0, vec![close]);
         for (scope, code) in [
             ("/ -r", code),
@@ -346,7 +354,11 @@ fn logs_that_a_snapshot_replaced_need_a_full_backup() -> Result<(), SkipReason> 
             }
         }
         run(dir, "backup member full.tar").expect_exit(0, &[]);
-        run(dir, &format!("restore leader --at {state:#x} --to sent")).expect_exit(0, &[]);
+        run(
+            dir,
+            &format!("restore leader --at {state:#x} --to sent --end-sessions=false"),
+        )
+        .expect_exit(0, &[]);
         let sent = dir.join(format!("sent/version-2/snapshot.{state:x}"));
         fs::rename(sent, member.join(format!("snapshot.{name:x}"))).expect("move the snapshot");
         let has_gap = state > 2;
@@ -472,7 +484,7 @@ fn replay_seeds_data_from_before_the_first_epoch() -> Result<(), SkipReason> {
     let dir = home.path();
     fs::create_dir(dir.join("old")).expect("create the directory");
     write_two_creates(&dir.join("old"), 1);
-    run(dir, "restore old --at 0x2 --to new").expect_exit(0, &[]);
+    run(dir, "restore old --at 0x2 --to new --end-sessions=false").expect_exit(0, &[]);
     write_two_creates(&dir.join("new/version-2"), EPOCH + 1);
     let (result, children) = replay(dir, "new")?;
     result.expect_exit(0, &["2 znodes from zxid 0x2"]);

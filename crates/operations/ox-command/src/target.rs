@@ -117,7 +117,7 @@ impl CheckTarget {
             FileKind::Directory => {
                 return Err(format!(
                     "{shown} is a backup. To verify it, run: oxkeeper backup verify {argument}; \
-                     to restore it, run: oxkeeper restore {argument} --to DATADIR --end-sessions",
+                     to restore it, run: oxkeeper restore {argument} --to DATADIR",
                     argument = shell_quote(path)
                 ));
             }

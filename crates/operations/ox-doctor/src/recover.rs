@@ -4,6 +4,8 @@
 //! Invariants: a preview modifies nothing. Files that a repair replaces are quarantined. Nothing is
 //! modified while a server uses the directories, and new files are owned by the directory's owner.
 
+mod sessions;
+
 use std::fmt;
 
 use ox_command::layout::VERSION_DIR_NAME;
@@ -127,8 +129,15 @@ pub(crate) fn preview_recovery(
     }
 }
 
-/// Marks the data in the given directories as authoritative for the ensemble and returns the new
-/// cluster ID. Calls `print_message` with a description of each step before applying it.
+/// The result of a recovery.
+pub(crate) struct RecoveryOutcome {
+    pub(crate) cluster: ClusterId,
+    /// The number of sessions that were ended, or `None` if the sessions were kept.
+    pub(crate) ended_sessions: Option<usize>,
+}
+
+/// Marks the data in the given directories as authoritative for the ensemble. Calls `print_message`
+/// with a description of each step before applying it.
 ///
 /// # Errors
 /// Fails if a server is using the directories, the snapshots and logs cannot be loaded, or a file
@@ -137,8 +146,9 @@ pub(crate) fn apply_recovery(
     server_dirs: &ServerDirs,
     kind: ServerKind,
     settings: &StoreSettings,
+    end_sessions: bool,
     print_message: &mut dyn FnMut(&dyn fmt::Display),
-) -> Result<ClusterId, RepairError> {
+) -> Result<RecoveryOutcome, RepairError> {
     let dirs = open_data_dirs(server_dirs, true)?;
     // Apache ZooKeeper takes no lock, so only this check detects a running Apache server.
     drop(DirectoryLock::acquire(server_dirs)?);
@@ -161,9 +171,17 @@ pub(crate) fn apply_recovery(
                     }
                 }
                 RecoveryStep::Declare(recovery) => {
-                    return recovery
+                    let cluster = recovery
                         .apply(&dirs, settings)
-                        .map_err(|it| to_repair_error(&it));
+                        .map_err(|it| to_repair_error(&it))?;
+                    let ended = end_sessions.then(|| sessions::end_sessions(&dirs, settings));
+                    let ended_sessions = ended.transpose().map_err(|error| {
+                        RepairError::Manual(format!(
+                            "cannot end the sessions: {error}. Run the command again before you start \
+                             the server"
+                        ))
+                    })?;
+                    return Ok(RecoveryOutcome { cluster, ended_sessions });
                 }
             }
         }
@@ -184,7 +202,7 @@ fn unrecoverable_error(server_dirs: &ServerDirs, kind: ServerKind, cause: &str) 
     };
     RepairError::Manual(format!(
         "{cause}. The snapshots and transaction logs in {server_dirs} cannot be loaded. {advice}: \
-         oxkeeper restore BACKUP --to DATADIR --end-sessions"
+         oxkeeper restore BACKUP --to DATADIR"
     ))
 }
 

@@ -37,10 +37,6 @@ use crate::restore::subtree::retain_only_subtree;
 use crate::streams::BackupInputs;
 use crate::undo::{UndoGoals, UndoSelection};
 
-const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore point remain valid. If \
-    this restore discards writes, restart all clients, or a lock can have two holders. Stop them before \
-    the servers start. To expire the sessions instead, restore every server with --end-sessions";
-
 const STOP_APPLICATIONS_WARNING: &str = "Stop every application before the servers start with this \
     data. Versions, epochs and ID counters go back, so a running application can delete its own files, \
     and a restarted one can lose data. Check what was lost with oxkeeper compare before you start \
@@ -72,8 +68,8 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "DIR", group = "target")]
     to: Option<PathBuf>,
     /// With --to, end all sessions and delete their ephemeral znodes, so that no client keeps an
-    /// outdated lock or watch. Use it on every member
-    #[arg(long, conflicts_with = "into")]
+    /// outdated lock or watch. Set it to false for a rehearsal, or on every member if no write is lost
+    #[arg(long, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", conflicts_with = "into")]
     end_sessions: bool,
     /// Restore into the running ensemble of this server. Prints the changes, and applies them only
     /// with --yes
@@ -185,7 +181,7 @@ fn run_restore(
         .map_or(path::ROOT_PATH, |server| &server.chroot);
     let top = &prefixed_path(chroot, arguments.path.as_deref().unwrap_or(path::ROOT_PATH));
     retain_only_subtree(&mut past.tree, top)?;
-    let ended = arguments.end_sessions.then(|| end_sessions(&mut past));
+    let ended = (target.is_some() && arguments.end_sessions).then(|| end_sessions(&mut past));
     let written = target.map(|target| {
         let _progress = ProgressIndicator::show("writing");
         target.write(&past)
@@ -303,8 +299,6 @@ fn print_state(
         if let Some(ended) = ended {
             result["endedSessions"] = ended.sessions.into();
             result["deletedEphemerals"] = ended.ephemerals.into();
-        } else if file.is_some() {
-            result["warning"] = KEPT_SESSIONS_WARNING.into();
         }
         return write_json_line(out, &result);
     }
@@ -334,9 +328,6 @@ fn print_state(
             "Only root can read the data. If the server runs as another user, run: chown -R USER {}",
             shell_quote(data_dir)
         )?;
-    }
-    if ended.is_none() {
-        writeln!(out, "Warning: {KEPT_SESSIONS_WARNING}.")?;
     }
     writeln!(out, "{STOP_APPLICATIONS_WARNING}")?;
     if zxid.epoch() > 0 {

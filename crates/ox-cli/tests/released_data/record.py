@@ -278,7 +278,10 @@ class Recorder:
             server.wait()
         if has_backups:
             self.run("backup", "member-1", "full.tar")
-            self.run("restore", "full.tar", "--to", "restored")
+            # Releases up to 0.8 keep the sessions by default, and take no value for the option.
+            usage = subprocess.run([self.binary, "restore", "--help"], capture_output=True).stdout
+            keep_sessions = ["--end-sessions=false"] if b"--end-sessions[=" in usage else []
+            self.run("restore", "full.tar", "--to", "restored", *keep_sessions)
             self.run("export", "member-1", "/app", "--to", "export.txt")
         return {"ensemble": tree, "cluster_id": cluster_id}
 

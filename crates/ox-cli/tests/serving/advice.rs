@@ -313,7 +313,10 @@ fn empty_log_volume_is_refused_until_its_directory_is_created() {
     }
     let log = home.run("serve zoo.cfg", 1);
     assert_mentions(first_error(&log), &["mounted", "mkdir -p", "--yes"]);
-    assert_mentions(&home.run(recover, 0), &["Gives up", "restart all clients"]);
+    assert_mentions(
+        &home.run(recover, 0),
+        &["Gives up", "stop the applications"],
+    );
 }
 
 #[test]

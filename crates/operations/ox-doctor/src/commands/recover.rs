@@ -8,10 +8,11 @@ use jiff::Timestamp;
 use ox_command::output::{self, ignore_broken_pipe, write_json_line};
 use ox_command::server_config::{resolve_data_target, resolve_server};
 use ox_command::target::CheckTarget;
+use ox_command::text::format_count;
 use serde_json::json;
 
 use crate::commands::doctor::EXIT_UNCONFIRMED;
-use crate::recover::{self, ServerKind};
+use crate::recover::{self, RecoveryOutcome, ServerKind};
 
 const NEXT_STEPS: &str = "\
 Next steps:
@@ -25,9 +26,10 @@ const UNELECTABLE_WARNING: &str = "Warning: this member is an observer or has ze
     cannot lead. Before you start the voters, move their version-2 directories to a backup \
     location, and replace them with copies of this member's.\n";
 
-const KEPT_SESSIONS_WARNING: &str = "Warning: the sessions in this data remain valid. If any writes \
-    are lost, restart all clients, or a lock can have two holders.\n\
-    Stop them before the servers start, because a running application can delete its own files.\n";
+const STOP_APPLICATIONS_WARNING: &str = "Warning: if any writes are lost, stop the applications \
+    before the servers start, because they can delete their own files.\n";
+
+const ENDS_SESSIONS: &str = "Ends: all sessions, which deletes their ephemeral znodes.\n";
 
 #[derive(clap::Args)]
 pub struct RecoverArgs {
@@ -37,6 +39,10 @@ pub struct RecoverArgs {
     /// The dataLogDir, if the target is a dataDir and zoo.cfg sets one
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
+    /// End all sessions and delete their ephemeral znodes, so that no client keeps an outdated lock or
+    /// watch. Set it to false only if no write is lost
+    #[arg(long, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
+    end_sessions: bool,
     /// Apply the changes
     #[arg(long)]
     yes: bool,
@@ -62,13 +68,18 @@ pub fn run(arguments: &RecoverArgs) -> ExitCode {
         } else {
             ""
         };
-        let warning = format!("{warning}{KEPT_SESSIONS_WARNING}");
+        let warning = format!("{warning}{STOP_APPLICATIONS_WARNING}");
         let settings =
             recover::recovery_store_settings(rand::random(), Timestamp::now().as_millisecond());
         if !arguments.yes {
             let preview =
                 recover::preview_recovery(&place, kind, &settings).map_err(|it| it.to_string())?;
-            let preview = format!("{preview}{warning}");
+            let sessions = if arguments.end_sessions {
+                ENDS_SESSIONS
+            } else {
+                ""
+            };
+            let preview = format!("{preview}{sessions}{warning}");
             ignore_broken_pipe(if arguments.json {
                 write_json_line(out, &json!({"applied": false, "plan": preview}))
             } else {
@@ -80,18 +91,33 @@ pub fn run(arguments: &RecoverArgs) -> ExitCode {
             return Ok(ExitCode::from(EXIT_UNCONFIRMED));
         }
         let mut plan = String::new();
-        let applied = recover::apply_recovery(&place, kind, &settings, &mut |shown| {
-            plan += &shown.to_string();
-            if !arguments.json {
-                // A closed standard output must not interrupt the recovery.
-                let _ = write!(out, "{shown}").and_then(|()| out.flush());
-            }
-        });
-        let cluster = applied.map_err(|refusal| refusal.to_string())?;
+        let applied = recover::apply_recovery(
+            &place,
+            kind,
+            &settings,
+            arguments.end_sessions,
+            &mut |shown| {
+                plan += &shown.to_string();
+                if !arguments.json {
+                    // A closed standard output must not interrupt the recovery.
+                    let _ = write!(out, "{shown}").and_then(|()| out.flush());
+                }
+            },
+        );
+        let RecoveryOutcome {
+            cluster,
+            ended_sessions,
+        } = applied.map_err(|refusal| refusal.to_string())?;
         if arguments.json {
-            let result = json!({"applied": true, "plan": plan + warning.as_str(), "clusterId": cluster.to_string()});
+            let mut result = json!({"applied": true, "plan": plan + warning.as_str(), "clusterId": cluster.to_string()});
+            if let Some(count) = ended_sessions {
+                result["endedSessions"] = count.into();
+            }
             write_json_line(out, &result)?;
             return Ok(ExitCode::SUCCESS);
+        }
+        if let Some(count) = ended_sessions {
+            writeln!(out, "Ended {}.", format_count(count, "session"))?;
         }
         writeln!(
             out,

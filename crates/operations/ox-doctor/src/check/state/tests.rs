@@ -173,6 +173,7 @@ impl DataDirFixture {
             &self.place,
             recover::ServerKind::Member,
             &settings,
+            true,
             &mut |it| shown += &it.to_string(),
         );
         applied.map(|_| shown).map_err(|it| it.to_string())
