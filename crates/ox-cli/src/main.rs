@@ -78,7 +78,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup or an earlier state, to a new data directory or into a running ensemble
     ///
-    /// With --into, exits with 3 if a sequence counter cannot be restored, even in a preview. With
+    /// A backup that was taken despite a digest mismatch is restored, but the exit code is 3. With
+    /// --into, also exits with 3 if a sequence counter cannot be restored, even in a preview. With
     /// --undo, also exits with 3 if it keeps a znode, or warns about a version or a counter.
     Restore(restore::RestoreArgs),
     /// Evaluate Oxkeeper against an existing installation, without changing it

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -12,8 +13,8 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, FILES_ALARM_MESSAGE, Ser
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, check_latency, with_prefix};
 use compat_tests::test_cases;
-use compat_tests::txnlog::files_by_zxid;
-use compat_tests::wire::Client;
+use compat_tests::txnlog::{adler32, files_by_zxid};
+use compat_tests::wire::{Client, JuteReader};
 use tempfile::{TempDir, tempdir};
 
 /// Shell commands that run next to `data`. `old` is a copy of it that lacks the latest writes, and
@@ -49,6 +50,11 @@ const FAULTS: &[(&str, &str)] = &[
 /// A large write rolls the log without a snapshot.
 const SETTINGS: [(&str, &str); 2] = [("preAllocSize", "16"), ("txnLogSizeLimitInKb", "16")];
 
+const LOG_HEADER_BYTES: usize = 16;
+const CHECKSUM_BYTES: usize = 8;
+/// The checksum and the length that precede a record.
+const ENTRY_HEADER_BYTES: usize = 12;
+
 const HEADING: &str = "LOG-5 (problem): a running server has lost files\n";
 
 pub(super) fn tests() -> Vec<TestCase> {
@@ -60,6 +66,9 @@ pub(super) fn tests() -> Vec<TestCase> {
         backup_from_memory_is_consistent_and_needs_the_token,
         trial_check_warns_against_the_stop,
         changed_byte_gets_the_same_advice,
+        log_without_records_fails_every_tool,
+        corrupt_log_is_backed_up_from_memory,
+        memory_backup_is_marked_if_the_server_loaded_wrong_data,
         start_below_the_last_shutdown_is_reported,
         refused_start_changes_no_file,
         standalone_history_is_not_outvoted_by_empty_members,
@@ -199,7 +208,6 @@ fn standalone_server_is_saved(fault: &str) -> Result<(), SkipReason> {
 fn fill_in_advice(report: &str, home: &Path) -> Advice {
     Advice::new(&report.replace("-p DIR/", "-p data/"), home)
         .with_value("FILE", "saved.tar")
-        .with_value("NEWDIR", "copy")
         .with_value("DATADIR", "data")
 }
 
@@ -446,10 +454,125 @@ fn changed_byte_gets_the_same_advice() -> Result<(), SkipReason> {
         report.assert_contains(step);
     }
     let report = standalone.shell("oxkeeper doctor check zoo.cfg", 3);
-    fill_in_advice(report.text(), standalone.home.path()).run("oxkeeper copy");
+    let advice = fill_in_advice(report.text(), standalone.home.path());
+    let backup = advice.execute(&advice.command("oxkeeper backup"), &[3]);
+    backup.assert_contains("Read from the server's memory");
+    backup.assert_contains("snapshot.0");
     standalone
         .shell("oxkeeper backup verify saved.tar", 0)
         .assert_contains("Its tree has 8 znodes");
+    Ok(())
+}
+
+fn log_without_records_fails_every_tool() -> Result<(), SkipReason> {
+    let standalone = Standalone::start(&[])?;
+    standalone.shell("oxkeeper backup data base.tar", 0);
+    let Standalone {
+        server,
+        home,
+        mut writes,
+        ..
+    } = standalone;
+    writes.add(server.address(), 3, 10);
+    server.terminate();
+    let home = home.path();
+    shell(home, "cp -a data intact", 0);
+    let crashed = "touch data/version-2/log.ff";
+    for (fault, is_lost) in [
+        (": > $open", true),
+        ("head -c 4096 /dev/zero > $open", true),
+        ("echo text > $open", true),
+        (&format!("truncate -s 16 $open; {crashed}"), true),
+        // A server that is killed while it creates a log has lost nothing.
+        (crashed, false),
+    ] {
+        let reset = "rm -rf data new.tar next.tar; cp -a intact data";
+        shell(home, reset, 0);
+        shell(home, fault, 0);
+        for (command, code) in [
+            ("backup data new.tar", 1),
+            ("backup zoo.cfg next.tar --since base.tar", 1),
+            ("export data /", 3),
+            ("history data /n6", 3),
+            ("snapshot compare data data", 3),
+        ] {
+            let output = shell(
+                home,
+                &format!("oxkeeper {command}"),
+                if is_lost { code } else { 0 },
+            );
+            assert_eq!(
+                output.text().contains("synced data is corrupt"),
+                is_lost,
+                "{fault}: {}",
+                output.text()
+            );
+        }
+    }
+    Ok(())
+}
+
+fn corrupt_log_is_backed_up_from_memory() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    let keep = "oxkeeper backup zoo.cfg series/zk.tar --keep 1";
+    standalone.shell(&format!("mkdir series && {keep}"), 0);
+    standalone.write(1);
+    standalone.shell("printf y | dd of=$closed bs=1 seek=2000 conv=notrunc", 0);
+    for (command, file) in [
+        ("oxkeeper backup zoo.cfg saved.tar", "saved.tar"),
+        ("oxkeeper backup zoo.cfg - > piped.tar", "piped.tar"),
+        (keep, "$(ls series/* | tail -n 1)"),
+    ] {
+        let output = standalone.shell(command, 3);
+        output.assert_contains("the server's files are damaged");
+        output.assert_contains("log.1 at offset");
+        standalone
+            .shell(&format!("oxkeeper backup verify {file}"), 0)
+            .assert_contains("Its tree has 9 znodes");
+    }
+    standalone.shell("test $(ls series | wc -l) = 2", 0);
+    assert!(!standalone.server.read_log().contains(FILES_ALARM_MESSAGE));
+
+    let misplaced = standalone.shell("oxkeeper backup zoo.cfg data/version-2/b.tar", 1);
+    misplaced.assert_contains("inside the source directory");
+    let denied = standalone.shell(
+        "head -c 32 /dev/zero > data/oxkeeper.token; oxkeeper backup zoo.cfg denied.tar",
+        1,
+    );
+    denied.assert_contains("log.1 at offset");
+    denied.assert_contains("Do not stop the server");
+    standalone.shell("test ! -e denied.tar", 0);
+    Ok(())
+}
+
+fn memory_backup_is_marked_if_the_server_loaded_wrong_data() -> Result<(), SkipReason> {
+    let standalone = Standalone::start(&[])?;
+    let home = standalone.home.path();
+    // Change a value and its record's checksum, so that only the digest reveals it.
+    let log = standalone.setup.snapshot_dir().join("log.1");
+    let mut bytes = fs::read(&log).expect("read the log");
+    let end_of = |bytes: &[u8], start: usize| {
+        let record = JuteReader(&bytes[start + CHECKSUM_BYTES..]).read_buffer();
+        start + ENTRY_HEADER_BYTES + record.expect("a record").len()
+    };
+    let start = end_of(&bytes, LOG_HEADER_BYTES) + 1;
+    let end = end_of(&bytes, start);
+    bytes[start.midpoint(end)] = b'y';
+    let checksum = u64::from(adler32(&bytes[start + ENTRY_HEADER_BYTES..end]));
+    bytes[start..start + CHECKSUM_BYTES].copy_from_slice(&checksum.to_be_bytes());
+    let file = fs::File::options()
+        .write(true)
+        .open(&log)
+        .expect("open the log");
+    file.write_all_at(&bytes[..end], 0).expect("write the log");
+
+    shell(home, "oxkeeper backup zoo.cfg right.tar", 3).assert_contains("digest mismatch");
+    shell(home, "oxkeeper backup verify right.tar", 0);
+    shell(home, "! oxkeeper export right.tar /n0 | grep -q xyx", 0);
+    standalone.server.kill();
+    let _server = standalone.setup.start()?;
+    shell(home, "oxkeeper backup zoo.cfg wrong.tar", 3);
+    shell(home, "oxkeeper backup verify wrong.tar", 3).assert_contains("digest mismatch");
     Ok(())
 }
 

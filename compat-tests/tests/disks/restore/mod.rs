@@ -432,12 +432,19 @@ fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
     for (source, code) in [(&data, 3), (&to, 0)] {
         let file = format!("{to}{code}.tar");
         expect_exit(&["backup", source, &file], code, &[]);
-        let verified = expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
-        assert_eq!(
-            verified.contains("digest mismatch"),
-            code == 3,
-            "{verified}"
-        );
+        let restored = format!("{file}.restored");
+        let next = format!("{file}.next");
+        let intact = format!(r#""intact":{}"#, code == 0);
+        for (command, text) in [
+            (&["backup", "verify", &file][..], " znodes."),
+            (&["backup", "verify", &file, "--json"], &intact),
+            (&["restore", &file, "--to", &restored], "Restored to"),
+            (&["backup", source, &next, "--since", &file], "contains"),
+        ] {
+            let output = expect_exit(command, code, &[text]);
+            assert_eq!(output.contains("digest mismatch"), code == 3, "{output}");
+        }
+        expect_exit(&["export", &restored, "/"], 0, &["\n/one\n"]);
     }
     Ok(())
 }

@@ -70,25 +70,12 @@ fn standalone_steps(server: &MemberStatus) -> Vec<String> {
     let my_id = server.id.map_or(String::new(), |id| {
         format!(" If `myid` is missing, write {id} to it.")
     });
-    // Without the alarm, a backup reads the files, in which the doctor has found the damage.
-    let fallback = if !server.has_files_alarm() && server.id.is_none() {
-        format!(
-            " If that fails, read the tree as a client, with a superuser's credentials if ACLs deny \
-             access: `oxkeeper copy {} --to NEWDIR && oxkeeper backup NEWDIR FILE`.",
-            quote_address(server)
-        )
-    } else {
-        String::new()
-    };
     vec![
         format!(
             "Do not stop or restart the server: its memory may hold the only copy of the tree. \
              {MKDIR_STEP}{my_id} Stop its clients, because their later writes will be lost."
         ),
-        format!(
-            "As the server's user or root, save the tree outside dataDir: \
-             `oxkeeper backup zoo.cfg FILE`.{fallback}"
-        ),
+        "As the server's user or root, save the tree outside dataDir: `oxkeeper backup zoo.cfg FILE`.".to_owned(),
         "Only after the backup has been written, stop the server. Move `version-2` out of dataDir and \
          dataLogDir."
             .to_owned(),

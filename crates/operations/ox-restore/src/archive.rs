@@ -21,6 +21,7 @@ mod writer;
 
 pub use chain::{BrokenChain, check_chain};
 pub use destination::BackupDestination;
+pub(crate) use directory::OnWarnings;
 pub use directory::{BackupError, BackupOutcome, BackupSource};
 pub use manifest::{BackupManifest, InvalidBackup, TxnIdentity};
 pub use series::{BackupSeries, NewestBackup, RetentionEvent, SeriesError};

@@ -11,7 +11,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use ox_cluster::target::TargetArgs;
 use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::ignore_chroot;
 use ox_command::init_supervisor::supervise_if_init;
@@ -27,14 +26,17 @@ use ox_observer::NoLeaderError;
 use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::missing_logs::describe_missing_logs;
+use ox_toolkit::state::{RebuiltState, RestoreError};
 use ox_txnlog::{CallerError, shell_quote};
 use serde_json::json;
 
 use crate::archive::{
-    BackupArchiveWriter, BackupChainVerifier, BackupDestination, BackupManifest, BackupOutcome,
-    BackupSeries, BackupSource, RetentionEvent, SeriesError, SpoolFile, verify_checksums,
+    BackupArchiveWriter, BackupChainVerifier, BackupDestination, BackupError, BackupManifest,
+    BackupOutcome, BackupSeries, BackupSource, OnWarnings, RetentionEvent, SeriesError, SpoolFile,
+    verify_checksums,
 };
 use crate::streams::{BackupInputs, BackupOutput, is_standard_stream};
+use memory::RunningServer;
 use server::SourceEnsemble;
 
 #[derive(clap::Args)]
@@ -74,6 +76,8 @@ pub struct BackupArgs {
 #[derive(clap::Subcommand)]
 enum BackupCommand {
     /// Verify backups and list the states that they can restore
+    ///
+    /// Exits with 3 if a backup is corrupt, or was taken despite a digest mismatch.
     Verify {
         /// A full backup and any incremental backups that follow it. Each can be a file, a pipe, or - for
         /// standard input
@@ -129,7 +133,9 @@ struct BackupRequest<'a> {
 enum Origin {
     Files,
     /// The memory of a standalone server, with the cause of its files alarm.
-    Memory(String),
+    MemoryDuringAlarm(String),
+    /// The memory of a standalone server that has raised no alarm, with the damage in its files.
+    MemoryAfterDamage(String),
     Leader(String),
 }
 
@@ -137,23 +143,38 @@ impl Origin {
     fn describe(&self) -> Option<String> {
         match self {
             Self::Files => None,
-            Self::Memory(fault) => Some(format!(
+            Self::MemoryDuringAlarm(fault) => Some(format!(
                 "Read from the server's memory, because it has raised its files alarm: {fault}."
             )),
+            Self::MemoryAfterDamage(_) => {
+                Some("Read from the server's memory, because its files are damaged.".to_owned())
+            }
             Self::Leader(leader) => Some(format!("Read from the leader, {leader}.")),
         }
+    }
+
+    /// Returns a warning about damage that no alarm reports, although the backup is not affected.
+    fn describe_damage(&self) -> Option<String> {
+        let Self::MemoryAfterDamage(damage) = self else {
+            return None;
+        };
+        Some(format!(
+            "the server's files are damaged: {damage}. Do not stop the server, because it may not \
+             start again; 'oxkeeper doctor check zoo.cfg' shows how to replace its files"
+        ))
     }
 }
 
 impl BackupRequest<'_> {
     fn write_to_file(&self, out: &mut BufferedStdout) -> Result<ToolOutcome, CallerError> {
-        let (outcome, origin) = self.take(BackupDestination::File(self.file))?;
+        let (mut outcome, origin) = self.take(BackupDestination::File(self.file))?;
         let lines = describe_backup(&outcome, &origin, self.file);
         self.print_result(self.file, &outcome.manifest, &lines, out)?;
+        outcome.warnings.extend(origin.describe_damage());
         Ok(report_warnings(&outcome.warnings))
     }
 
-    /// Writes nothing until the backup is complete and its source is known to be intact, because the
+    /// Writes nothing until the backup is complete and known to be intact, because the
     /// reader of a pipe does not see the exit code.
     fn write_to_stdout(&self) -> Result<ToolOutcome, CallerError> {
         let (output, spool) = (BackupOutput::open()?, SpoolFile::create()?);
@@ -167,7 +188,7 @@ impl BackupRequest<'_> {
         output.send(&spool)?;
         let lines = describe_backup(&outcome, &origin, Path::new("The backup"));
         self.print_result(self.file, &outcome.manifest, &lines, &mut io::stderr())?;
-        Ok(ToolOutcome::Good)
+        Ok(report_warnings(origin.describe_damage().as_slice()))
     }
 
     fn add_to_series(
@@ -192,6 +213,11 @@ impl BackupRequest<'_> {
         let (path, manifest) = (newest.backup.path.display(), &newest.backup.manifest);
         let mut lines = vec![format!("{path} is verified and contains {manifest}.")];
         lines.extend(origin.describe());
+        if let Some(damage) = origin.describe_damage() {
+            lines.push("No backups were deleted.".to_owned());
+            self.print_result(&newest.backup.path, manifest, &lines, out)?;
+            return Ok(report_warnings(&[damage]));
+        }
         let (file, manifest) = (newest.backup.path.clone(), manifest.clone());
         let mut warnings = Vec::new();
         let deleted = newest.delete_expired(keep, &mut |event| match event {
@@ -235,19 +261,31 @@ impl BackupRequest<'_> {
         &self,
         destination: BackupDestination<'_>,
     ) -> Result<(BackupOutcome, Origin), CallerError> {
+        let base_path = self.arguments.since.as_ref();
+        let since = base_path.map(read_base_manifest).transpose()?;
+        let (mut outcome, origin) = self.take_from_source(destination, since.as_ref())?;
+        // An incremental backup is only as good as the one that it continues.
+        if outcome.manifest.base_zxid().is_some()
+            && let Some((base, path)) = since.zip(base_path)
+        {
+            outcome.warnings.extend(base.describe_source_mismatch(path));
+        }
+        Ok((outcome, origin))
+    }
+
+    fn take_from_source(
+        &self,
+        destination: BackupDestination<'_>,
+        since: Option<&BackupManifest>,
+    ) -> Result<(BackupOutcome, Origin), CallerError> {
         let Self {
             arguments,
             source,
             file,
             now_ms,
         } = *self;
-        let since = arguments
-            .since
-            .as_ref()
-            .map(read_base_manifest)
-            .transpose()?;
         let progress = ProgressIndicator::show("backing up");
-        let of_files = |data_dir: &Path, configured_log_dir: Option<&Path>| {
+        let of_files = |data_dir: &Path, configured_log_dir: Option<&Path>, on_warnings| {
             if arguments.data_log_dir.is_none() {
                 require_current_logs(data_dir, configured_log_dir)?;
             }
@@ -256,18 +294,14 @@ impl BackupRequest<'_> {
                 data_dir: data_dir.to_path_buf(),
                 data_log_dir: data_log_dir.map(Path::to_path_buf),
             };
-            Ok((
-                source.write_backup(destination, since.as_ref(), now_ms)?,
-                Origin::Files,
-            ))
+            source.write_backup(destination, since, now_ms, on_warnings)
         };
         let of_ensemble = |mut ensemble: SourceEnsemble| {
             ensemble.voters.snapshot_timeout = arguments.snapshot_timeout.unwrap_or_default();
             for limit in ensemble.voters.unenforced_limits() {
                 progress.print_line(&format!("note: {limit}"));
             }
-            let (outcome, leader) =
-                server::back_up_ensemble(ensemble, destination, since.as_ref(), now_ms)?;
+            let (outcome, leader) = server::back_up_ensemble(ensemble, destination, since, now_ms)?;
             Ok((outcome, Origin::Leader(leader.to_string())))
         };
         match source.to_str() {
@@ -286,47 +320,98 @@ impl BackupRequest<'_> {
                     return of_ensemble(ensemble)
                         .map_err(|error| suggest_directory(error, config, file));
                 }
-                // Whatever has removed the data may have broken the configuration too.
-                let server =
-                    TargetArgs::new(source.display().to_string(), arguments.client.clone());
-                if let Some(fault) = memory::find_files_alarm(&server)
-                    && let Some(data_dir) = ox_config::read_data_dir(source)
+                let server = RunningServer::find(source, &arguments.client);
+                if let Some(server) = &server
+                    && let Some(fault) = &server.files_alarm
                 {
-                    return self.take_from_memory(&server, &data_dir, fault, destination);
+                    return self.take_during_alarm(server, fault, destination);
                 }
                 let config = config?;
-                of_files(&config.data_dir, Some(&config.data_log_dir))
+                let of_files = |on_warnings| {
+                    of_files(&config.data_dir, Some(&config.data_log_dir), on_warnings)
+                };
+                match &server {
+                    Some(server) => self.take_from_files_or_memory(server, of_files, destination),
+                    None => Ok((of_files(OnWarnings::WriteBackup)?, Origin::Files)),
+                }
             }
-            _ => of_files(source, None),
+            _ => Ok((
+                of_files(source, None, OnWarnings::WriteBackup)?,
+                Origin::Files,
+            )),
         }
     }
 
-    fn take_from_memory(
+    fn take_during_alarm(
         &self,
-        server: &TargetArgs,
-        data_dir: &Path,
-        fault: String,
+        server: &RunningServer,
+        fault: &str,
         destination: BackupDestination<'_>,
     ) -> Result<(BackupOutcome, Origin), CallerError> {
         let backup = BackupArchiveWriter::create(destination, self.now_ms)?;
-        let state = memory::read_state(server, data_dir).map_err(|error| {
+        let state = server.read_state().map_err(|error| {
             format!(
                 "the server has raised its files alarm ({fault}), and its memory cannot be read: \
                  {error}. Do not stop it; 'oxkeeper cluster status {}' shows how to save its tree",
                 shell_quote(self.source)
             )
         })?;
-        let (source, epoch) = (
-            self.source.display().to_string(),
-            state.tree.last_zxid().epoch(),
-        );
+        let outcome = self.write_memory_state(backup, state)?;
+        Ok((outcome, Origin::MemoryDuringAlarm(fault.to_owned())))
+    }
+
+    /// Backs up the files of a running server, or its memory if they are damaged.
+    fn take_from_files_or_memory(
+        &self,
+        server: &RunningServer,
+        of_files: impl Fn(OnWarnings) -> Result<BackupOutcome, BackupError>,
+        destination: BackupDestination<'_>,
+    ) -> Result<(BackupOutcome, Origin), CallerError> {
+        let failure = match of_files(OnWarnings::Fail) {
+            Ok(outcome) => return Ok((outcome, Origin::Files)),
+            Err(failure) => failure,
+        };
+        let Some(damage) = failure.describe_damage() else {
+            return Err(failure.into());
+        };
+        let mut state = match server.read_state() {
+            Ok(state) => state,
+            Err(error) => {
+                // A backup with warnings is better than none.
+                let unread = format!("the server's memory cannot be read: {error}");
+                let mut outcome = of_files(OnWarnings::WriteBackup)
+                    .map_err(|failure| format!("{failure}. Do not stop the server; {unread}"))?;
+                outcome.warnings.push(unread);
+                return Ok((outcome, Origin::Files));
+            }
+        };
+        // The server may have loaded the wrong data, unless it has another tree at the same zxid.
+        if let BackupError::Suspect {
+            mismatch: Some((mismatch, tip)),
+            ..
+        } = failure
+            && (state.tree.last_zxid() != tip.zxid || state.tree.digest() == tip.digest)
+        {
+            state.record_mismatch(mismatch);
+        }
+        let backup = BackupArchiveWriter::create(destination, self.now_ms)?;
+        let outcome = self.write_memory_state(backup, state)?;
+        Ok((outcome, Origin::MemoryAfterDamage(damage)))
+    }
+
+    fn write_memory_state(
+        &self,
+        backup: BackupArchiveWriter,
+        state: RebuiltState,
+    ) -> Result<BackupOutcome, CallerError> {
+        let source = self.source.display().to_string();
+        let epoch = state.tree.last_zxid().epoch();
         let since = self.arguments.since.as_ref();
-        let outcome = BackupOutcome {
+        Ok(BackupOutcome {
             manifest: backup.write_full_backup(&state, source, epoch)?,
             instead: since.map(|_| "the server's logs may lack transactions".to_owned()),
             warnings: state.warnings,
-        };
-        Ok((outcome, Origin::Memory(fault)))
+        })
     }
 }
 
@@ -347,7 +432,7 @@ fn suggest_directory(error: CallerError, config: &Config, file: &Path) -> Caller
 }
 
 /// Fails if a backup of these directories might lack the latest transactions.
-fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), CallerError> {
+fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), BackupError> {
     let directory = DataDirListing::open(data_dir, log_dir)?;
     if log_dir.is_none() {
         directory.require_latest_state()?;
@@ -360,14 +445,16 @@ fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), C
         return Ok(());
     }
     let log_dir = log_dir.unwrap_or(data_dir);
-    match describe_missing_logs(&directory, log_dir)? {
+    match describe_missing_logs(&directory, log_dir).map_err(RestoreError::Io)? {
         None => Ok(()),
-        Some(why) => Err(format!(
-            "{why}, so the backup could lack recent changes. Check dataLogDir, and that its volume \
+        Some(why) => Err(BackupError::Suspect {
+            why: format!(
+                "{why}, so the backup could lack recent changes. Check dataLogDir, and that its volume \
              is mounted. If there are no other logs, add --data-log-dir {}",
-            shell_quote(log_dir)
-        )
-        .into()),
+                shell_quote(log_dir)
+            ),
+            mismatch: None,
+        }),
     }
 }
 
@@ -431,10 +518,11 @@ fn verify_backups(
     }
     lines.extend(chain.spans.iter().map(ToString::to_string));
     drop(progress);
+    let is_intact = wrong.is_empty() && warnings.is_empty();
     if json {
         let problems: Vec<_> = wrong.iter().map(|text| inputs.name_streams(text)).collect();
         let result = json!({
-            "intact": wrong.is_empty(),
+            "intact": is_intact,
             "notes": lines,
             "problems": problems,
             "warnings": warnings,
@@ -448,7 +536,7 @@ fn verify_backups(
     for text in &wrong {
         eprintln!("{}", escape_message(&inputs.name_streams(text)));
     }
-    Ok(if wrong.is_empty() {
+    Ok(if is_intact {
         ToolOutcome::Good
     } else {
         ToolOutcome::Bad

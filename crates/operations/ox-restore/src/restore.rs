@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use ox_command::access::ClientOptions;
 use ox_command::chroot::prefixed_path;
 use ox_command::memory_budget::{memory_budget, run_with_limit};
-use ox_command::output::{self, BufferedStdout, write_json_line};
+use ox_command::output::{self, BufferedStdout, ToolOutcome, print_warnings, write_json_line};
 use ox_command::progress::ProgressIndicator;
 use ox_command::text::{escape_message, format_count};
 use ox_proto::{SessionId, Zxid, path};
@@ -104,8 +104,30 @@ pub(crate) fn parse_znode_path(text: &str) -> Result<String, String> {
 pub fn run(arguments: &RestoreArgs) -> ExitCode {
     output::run(|out| {
         let inputs = BackupInputs::receive(&arguments.sources)?;
-        run_restore(arguments, &inputs, out).map_err(|error| inputs.name_streams_in_error(error))
+        inputs
+            .verify_streams()
+            .map_err(|error| inputs.name_streams(&format!("{error}. Nothing was restored.")))?;
+        let mismatches = describe_source_mismatches(&inputs);
+        print_warnings(&mismatches);
+        let code = run_restore(arguments, &inputs, out)
+            .map_err(|error| inputs.name_streams_in_error(error))?;
+        Ok(if code == ExitCode::SUCCESS && !mismatches.is_empty() {
+            ToolOutcome::Bad.into()
+        } else {
+            code
+        })
     })
+}
+
+/// Returns a warning for each source that is a backup, and was taken despite a digest mismatch.
+fn describe_source_mismatches(inputs: &BackupInputs) -> Vec<String> {
+    let describe = |path: &PathBuf| {
+        BackupManifest::read(path)
+            .ok()?
+            .describe_source_mismatch(path)
+    };
+    let warnings = inputs.paths.iter().filter_map(describe);
+    warnings.map(|text| inputs.name_streams(&text)).collect()
 }
 
 fn run_restore(
@@ -113,9 +135,6 @@ fn run_restore(
     inputs: &BackupInputs,
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
-    inputs
-        .verify_streams()
-        .map_err(|error| format!("{error}. Nothing was restored."))?;
     let mut sources = Vec::new();
     let mut are_backups = true;
     for path in &inputs.paths {
@@ -164,12 +183,6 @@ fn run_restore(
             differs.recovery_advice()
         )
         .into());
-    }
-    for path in inputs.paths.iter().filter(|_| are_backups) {
-        if let Ok(manifest) = BackupManifest::read(path) {
-            past.warnings
-                .extend(manifest.describe_source_mismatch(path));
-        }
     }
     for warning in &past.warnings {
         eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));

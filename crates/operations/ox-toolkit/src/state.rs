@@ -268,7 +268,7 @@ impl RebuiltState {
         &mut self,
         directory: &DataDirListing,
         target_zxid: Zxid,
-    ) -> Result<Option<(PathBuf, u64)>, RestoreError> {
+    ) -> Result<Vec<(PathBuf, u64)>, RestoreError> {
         let mut records = RecordCursor::starting_after(directory, Some(self.tree.last_zxid()));
         while let Some(entry) = records.next_entry()? {
             let is_target_lost = matches!(entry.before, LogContinuity::Missing(_))
@@ -415,18 +415,24 @@ impl RebuiltState {
         );
     }
 
-    /// Records the result of a digest comparison. Only the first mismatch is kept, because all
-    /// later mismatches follow from it.
+    /// Records the result of a digest comparison.
     fn record_digest_check(&mut self, zxid: Zxid, matches_digest: Option<bool>) {
         match matches_digest {
             Some(true) => (self.verified, self.is_mispredicted) = (Some(zxid), false),
-            Some(false) if self.mismatch.is_none() => {
+            Some(false) => {
                 let verified = self.verified;
-                let mismatch = DigestMismatch { at: zxid, verified };
-                self.warnings.push(mismatch.to_string());
-                self.mismatch = Some(mismatch);
+                self.record_mismatch(DigestMismatch { at: zxid, verified });
             }
-            _ => {}
+            None => {}
+        }
+    }
+
+    /// Marks the state as possibly wrong. Only the first mismatch is kept, because all later ones
+    /// follow from it.
+    pub fn record_mismatch(&mut self, mismatch: DigestMismatch) {
+        if self.mismatch.is_none() {
+            self.warnings.push(mismatch.to_string());
+            self.mismatch = Some(mismatch);
         }
     }
 

@@ -251,10 +251,6 @@ impl MemberStatus {
         is_active.then(|| self.restart_problem.as_deref().unwrap_or(hidden))
     }
 
-    pub fn has_files_alarm(&self) -> bool {
-        self.alarms.iter().any(|alarm| alarm == FILES_ALARM)
-    }
-
     /// Describes the clock's offset, if it is large enough to be a problem.
     pub fn describe_wrong_clock(&self) -> Option<String> {
         let offset_ms = self

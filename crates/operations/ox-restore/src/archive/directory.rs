@@ -6,10 +6,10 @@
 
 use std::path::PathBuf;
 
-use ox_proto::Zxid;
+use ox_proto::{LastZxidAndDigest, Zxid};
 use ox_toolkit::directory::{DataDirListing, DirectoryError};
 use ox_toolkit::records::{LogContinuity, RecordCursor};
-use ox_toolkit::state::{RebuiltState, RestoreError};
+use ox_toolkit::state::{DigestMismatch, RebuiltState, RestoreError};
 use ox_toolkit::sync_markers::DurableLogPositions;
 use ox_txnlog::{IoContext, IoFailure};
 
@@ -39,6 +39,14 @@ pub struct BackupOutcome {
     pub warnings: Vec<String>,
 }
 
+/// What a backup does if its source yields a state, but with warnings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnWarnings {
+    WriteBackup,
+    /// Fails with [`BackupError::Suspect`].
+    Fail,
+}
+
 /// An error that prevented a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -64,6 +72,31 @@ pub enum BackupError {
     /// backup is possible.
     #[error("{0}")]
     Gap(String),
+    /// The files can be read, but their state may be outdated or wrong.
+    #[error("{why}")]
+    Suspect {
+        why: String,
+        /// Their digest mismatch, if any, with the state that they yield despite it.
+        mismatch: Option<(DigestMismatch, LastZxidAndDigest)>,
+    },
+}
+
+impl BackupError {
+    /// Describes what is wrong with the source's files. Returns `None` if the error has another cause,
+    /// such as the destination or the previous backup.
+    pub(crate) fn describe_damage(&self) -> Option<String> {
+        match self {
+            Self::RestoreError(
+                RestoreError::Missing { why, .. } | RestoreError::MissingTail { why },
+            ) => Some(why.clone()),
+            Self::Directory(_) | Self::RestoreError(_) | Self::Gap(_) | Self::Suspect { .. } => {
+                Some(self.to_string())
+            }
+            Self::Io(_) | Self::Within { .. } | Self::DifferentHistory(_) | Self::Behind { .. } => {
+                None
+            }
+        }
+    }
 }
 
 impl BackupSource {
@@ -75,6 +108,7 @@ impl BackupSource {
         destination: BackupDestination<'_>,
         base_manifest: Option<&BackupManifest>,
         now_ms: i64,
+        on_warnings: OnWarnings,
     ) -> Result<BackupOutcome, BackupError> {
         let mut instead = None;
         if let Some(before) = base_manifest {
@@ -105,6 +139,16 @@ impl BackupSource {
             && last < before
         {
             return Err(BackupError::Behind { before, last });
+        }
+        if on_warnings == OnWarnings::Fail && !past.warnings.is_empty() {
+            let tip = LastZxidAndDigest {
+                zxid: last,
+                digest: past.tree.digest(),
+            };
+            return Err(BackupError::Suspect {
+                why: past.warnings.join("; "),
+                mismatch: past.verify_digests().err().map(|mismatch| (mismatch, tip)),
+            });
         }
         Ok(BackupOutcome {
             manifest: backup.write_full_backup(&past, self.name(), epoch)?,
@@ -141,7 +185,7 @@ impl BackupSource {
         now_ms: i64,
     ) -> Result<BackupManifest, BackupError> {
         let directory = self.open(destination)?;
-        let recorded = DurableLogPositions::read(&directory)?;
+        let recorded = DurableLogPositions::read(&directory).map_err(RestoreError::Io)?;
         let known = base_manifest.last_zxid();
         // An epoch starts at counter 0, which belongs to no transaction.
         let has_record = known.counter() > 0;
@@ -150,7 +194,7 @@ impl BackupSource {
         let mut log = BackupArchiveWriter::create(destination, now_ms)?
             .start_incremental_backup(base_manifest, self.name());
         let mut is_known = !has_record;
-        while let Some(entry) = records.next_entry()? {
+        while let Some(entry) = records.next_entry().map_err(RestoreError::Io)? {
             let header = &entry.record.header;
             if !is_known && header.zxid != known {
                 break;

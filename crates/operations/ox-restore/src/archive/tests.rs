@@ -45,7 +45,12 @@ fn create_backup(dir: &Path) -> (TempDir, PathBuf) {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("monday.tar");
     let taken = make_backup_source(dir)
-        .write_backup(BackupDestination::File(&file), None, NOW_MS)
+        .write_backup(
+            BackupDestination::File(&file),
+            None,
+            NOW_MS,
+            OnWarnings::WriteBackup,
+        )
         .unwrap();
     assert_eq!((taken.instead, taken.warnings.len()), (None, 0));
     (temp, file)
@@ -161,7 +166,12 @@ fn incremental_backups_allow_point_in_time_restore() {
         let file = temp.path().join(name);
         let since = BackupManifest::read(before).unwrap();
         let taken = make_backup_source(root.path())
-            .write_backup(BackupDestination::File(&file), Some(&since), NOW_MS)
+            .write_backup(
+                BackupDestination::File(&file),
+                Some(&since),
+                NOW_MS,
+                OnWarnings::WriteBackup,
+            )
             .unwrap();
         assert_eq!(taken.instead, None);
         (file, taken.manifest.count)
@@ -210,6 +220,7 @@ fn log_gap_forces_full_backup_and_foreign_data_is_rejected() {
             BackupDestination::File(&temp.path().join(name)),
             Some(&since),
             NOW_MS,
+            OnWarnings::WriteBackup,
         )
     };
     let fewer = create_data_dir(&["/a"]);
@@ -227,7 +238,12 @@ fn log_gap_forces_full_backup_and_foreign_data_is_rejected() {
     let later = create_data_dir(&["/a", "/b", "/c", "/d"]);
     let file = temp.path().join("later.tar");
     make_backup_source(later.path())
-        .write_backup(BackupDestination::File(&file), None, NOW_MS)
+        .write_backup(
+            BackupDestination::File(&file),
+            None,
+            NOW_MS,
+            OnWarnings::WriteBackup,
+        )
         .unwrap();
     let purged = tempfile::tempdir().unwrap();
     tar::Archive::new(fs::File::open(&file).unwrap())
@@ -251,6 +267,7 @@ fn invalid_destination_is_rejected() {
             BackupDestination::File(file),
             None,
             NOW_MS,
+            OnWarnings::WriteBackup,
         );
         error_for.unwrap_err().to_string()
     };

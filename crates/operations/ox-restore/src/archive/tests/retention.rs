@@ -28,7 +28,12 @@ impl Fixture {
 
     fn write(&self, file: &Path, second: i64, base: Option<&BackupManifest>) -> BackupOutcome {
         make_backup_source(self.data.path())
-            .write_backup(BackupDestination::File(file), base, NOW_MS + second * 1000)
+            .write_backup(
+                BackupDestination::File(file),
+                base,
+                NOW_MS + second * 1000,
+                OnWarnings::WriteBackup,
+            )
             .unwrap()
     }
 

@@ -23,7 +23,12 @@ fn streamed_backup_equals_the_file() {
     let spool = SpoolFile::create().unwrap();
     spool.write_at(&vec![1; 100_000], 0).unwrap();
     make_backup_source(root.path())
-        .write_backup(BackupDestination::Spool(&spool), None, NOW_MS)
+        .write_backup(
+            BackupDestination::Spool(&spool),
+            None,
+            NOW_MS,
+            OnWarnings::WriteBackup,
+        )
         .unwrap();
     let mut sent = Vec::new();
     spool.send(&mut sent, Path::new("the stream")).unwrap();
