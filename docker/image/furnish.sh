@@ -17,6 +17,8 @@ useradd --uid 1000 --gid 1000 --no-create-home zookeeper
 install -d -m 1777 -o 1000 -g 1000 /conf /data /datalog /logs
 install -d -m 1777 -o 1001 -g 0 /bitnami/zookeeper{,/data} /opt/bitnami/zookeeper/{conf,logs}
 install -d -m 1777 -o 1000 -g 0 /var/lib/zookeeper/{data,log}
+# Docker copies these into a new volume at the parent, where two empty directories mean detached data.
+install -m 644 -o 1000 -g 0 /dev/null /var/lib/zookeeper/data/.oxkeeper
 install -d -m 775 -o 1000 -g 0 /etc/kafka /etc/{kafka,zookeeper}/secrets /etc/confluent/docker
 
 mkdir -p /opt/zookeeper/bin

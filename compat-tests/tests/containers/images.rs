@@ -1,7 +1,7 @@
 //! Tests that the images are drop-in replacements for the official, Bitnami and Confluent images.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Instant;
 
 use compat_tests::containers::{
@@ -22,6 +22,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         official_image_commands_and_tools_work,
         bitnami_commands_and_paths_work,
         confluent_volumes_commands_and_health_checks_work,
+        confluent_parent_volume_starts_only_if_it_is_new,
         confluent_variables_enable_sasl_and_tls,
         confluent_variables_are_never_silently_ignored,
         three_containers_form_an_ensemble_in_each_notation,
@@ -211,6 +212,32 @@ fn confluent_volumes_commands_and_health_checks_work() -> Result<(), SkipReason>
             .expect_exit(1, &["is missing from /var/lib/zookeeper/log"]);
     }
     assert_has_znode(&start(&options[..2])?, "/kept");
+    Ok(())
+}
+
+fn confluent_parent_volume_starts_only_if_it_is_new() -> Result<(), SkipReason> {
+    let parent = create_temp_dir();
+    let mount = volume_option(parent.path(), "/var/lib/zookeeper");
+    let mount_points = ["data", "log"].map(|name| parent.path().join(name));
+    for dir in &mount_points {
+        fs::create_dir(dir).expect("create the directory");
+    }
+    start(&[&mount, CONFLUENT_PORT_OPTION])?
+        .wait_for_exit()
+        .expect_exit(1, &["mount those volumes", "delete the two empty"]);
+    for dir in &mount_points {
+        fs::remove_dir(dir).expect("remove the directory");
+    }
+    // The user that the container switches to must be able to enter the volume.
+    fs::set_permissions(&parent, fs::Permissions::from_mode(0o755)).expect("change the mode");
+    // A new named volume receives the image's directories.
+    for mount in [&mount, "--volume=new:/var/lib/zookeeper"] {
+        let container = start(&[mount, CONFLUENT_PORT_OPTION])?;
+        container.connect_client().create("/a", b"", 0);
+        container
+            .run_bash("ls /var/lib/zookeeper/log/version-2")
+            .expect_exit(0, &["log.1"]);
+    }
     Ok(())
 }
 

@@ -27,6 +27,10 @@ pub(super) const CONF_DIR_NAME: &str = "confluent";
 /// Marks a directory from `oxkeeper restore`, whose snapshot is complete without a log.
 const RESTORE_MARKER_FILE: &str = "oxkeeper.restored";
 
+/// Tells a new data directory from the empty mount point that Confluent's image leaves in a parent
+/// volume. The image has this file too, because Docker copies its directories into a new volume.
+const NEW_DIRECTORY_MARKER_FILE: &str = ".oxkeeper";
+
 /// Some deployments edit this file to set keys that have no variable, such as those of quorum SASL.
 const TEMPLATE_FILE: &str = "/etc/confluent/docker/zookeeper.properties.template";
 
@@ -48,6 +52,16 @@ impl DataDirectory {
         } else {
             &self.official
         }
+    }
+
+    /// Returns whether the directory to use is Confluent's, inside a volume at a parent.
+    fn is_in_parent_volume(&self) -> bool {
+        self.selected() == self.confluent && self.is_mounted && !self.has_own_mount
+    }
+
+    fn is_empty_in_parent_volume(&self) -> bool {
+        self.is_in_parent_volume()
+            && fs::read_dir(&self.confluent).is_ok_and(|mut entries| entries.next().is_none())
     }
 }
 
@@ -125,6 +139,16 @@ impl ConfluentPaths {
                 )));
             }
         }
+        if self.data.is_empty_in_parent_volume() && self.data_log.is_empty_in_parent_volume() {
+            return Err(StartupError::Invalid(format!(
+                "{} and {} are empty, and only their parent is mounted. Confluent's image kept its \
+                 data in anonymous volumes at these paths. To keep that data, mount those volumes \
+                 there (docker volume ls -f dangling=true). To start a new, empty server, delete \
+                 the two empty directories",
+                self.data.confluent.display(),
+                self.data_log.confluent.display()
+            )));
+        }
         let data = self.data.selected();
         // The server detects missing logs only in a directory that it has used before.
         let is_migrated = has_data(&self.data.confluent)
@@ -159,23 +183,28 @@ impl ConfluentPaths {
         Ok(())
     }
 
+    /// Keeps the directories that this start creates from being rejected at the next one.
+    fn mark_new_data_dir(&self) -> Result<(), StartupError> {
+        let dir = &self.data.confluent;
+        let is_missing = self.data.is_in_parent_volume() && !dir.exists();
+        if is_missing || self.data.is_empty_in_parent_volume() {
+            fs::create_dir_all(dir).map_err(io_error_context("create", dir))?;
+            let marker = dir.join(NEW_DIRECTORY_MARKER_FILE);
+            fs::write(&marker, "").map_err(io_error_context("write", &marker))?;
+        }
+        Ok(())
+    }
+
     /// Describes the choices of directories that the user may not expect.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         let selected = [self.data.selected(), self.selected_log_dir()];
-        let is_new = !selected.into_iter().any(has_data);
         for (dir, selected) in [&self.data, &self.data_log].into_iter().zip(selected) {
             let confluent = dir.confluent.display();
             if selected != dir.confluent {
                 warnings.push(format!(
                     "using {} instead of Confluent's {confluent}, which has no data",
                     selected.display()
-                ));
-            } else if is_new && !dir.has_own_mount {
-                warnings.push(format!(
-                    "initializing a new server in {confluent}, of which only a parent is mounted. \
-                     Confluent's image kept this directory in an anonymous volume; to keep that \
-                     data, mount it there (docker volume ls -f dangling=true)"
                 ));
             }
         }
@@ -304,6 +333,8 @@ impl<'a> ConfluentSettings<'a> {
             log,
             ..
         } = self.paths;
+        // The volumes are checked again after the switch.
+        self.paths.mark_new_data_dir()?;
         UnixUser::OFFICIAL_IMAGE_USER.drop_privileges(&[
             data.selected(),
             data_log.selected(),
@@ -321,6 +352,7 @@ impl<'a> ConfluentSettings<'a> {
             conf,
             ..
         } = self.paths;
+        self.paths.mark_new_data_dir()?;
         for dir in [data.selected(), data_log.selected(), conf] {
             fs::create_dir_all(dir).map_err(io_error_context("create", dir))?;
         }

@@ -192,17 +192,34 @@ fn standalone_server_with_data_keeps_starting() {
 }
 
 #[test]
-fn new_server_under_a_parent_mount_is_reported() {
-    for (files, mounts, expected) in [
+fn empty_mount_points_in_a_parent_volume_are_rejected() {
+    for (files, mounts, is_rejected) in [
         (&[][..], &["cp"][..], true),
+        (&["cp/data/.oxkeeper"], &["cp"], false),
         (&[], &["cp", "cp/data", "cp/log"], false),
         (&[], &[], false),
         (&[CP_SNAPSHOT, CP_LOG], &["cp"], false),
+        (&[SNAPSHOT, LOG], &["cp"], false),
     ] {
-        let text = TestContainer::with_files(files)
-            .prepare("", mounts)
-            .unwrap();
-        assert_eq!(text.contains("anonymous volume"), expected, "{text}");
+        let container = TestContainer::with_files(files);
+        for name in ["cp/data", "cp/log"] {
+            fs::create_dir_all(container.0.path().join(name)).unwrap();
+        }
+        let error = container.prepare("", mounts).err();
+        assert_eq!(error.is_some(), is_rejected, "{files:?} {mounts:?}");
+        for remedy in ["mount those volumes", "delete the two empty directories"] {
+            assert!(error.iter().all(|it| it.contains(remedy)), "{error:?}");
+        }
+    }
+}
+
+#[test]
+fn first_start_in_a_parent_volume_can_be_repeated() {
+    for existing in ["cp", "cp/data", "cp/log"] {
+        let container = TestContainer::with_files(&[]);
+        fs::create_dir_all(container.0.path().join(existing)).unwrap();
+        container.prepare("", &["cp"]).unwrap();
+        container.prepare("", &["cp"]).unwrap();
     }
 }
 
