@@ -5,6 +5,8 @@
 replicaCount: 1
 # The server ID of pod 0.
 minServerId: 1
+# Oxkeeper only. Ends one wait of a pod that cannot rule out a leftover claim. Its log has the value.
+trustClaim: ""
 
 image:
   # The image is not published: push it to your registry. "localhost" uses an image loaded on the nodes.
@@ -131,7 +133,7 @@ containerPorts:
   election: 3888
   adminServer: 8080
   metrics: 9141
-  # Oxkeeper only: has no effect.
+  # Oxkeeper only. The pods tell each other their membership on this port.
   scaling: 3889
 
 service:

@@ -186,6 +186,14 @@ class Release:
         self.helm("upgrade", CHART, "--reuse-values", "--values=-", stdin=json.dumps(values))
         return self.await_ready()
 
+    def apply_template(self, only: str | None = None, **values: object) -> None:
+        """Renders the chart, or one template, without access to the cluster and applies it, as Argo CD does."""
+        selection = [f"--show-only=templates/{only}"] if only else []
+        helm = ("helm", "--namespace", self.namespace.name, "template", self.name, CHART, *selection)
+        manifests = run(*helm, "--values=-", "--set=image.tag=current", stdin=json.dumps(values))
+        options = ("--server-side", "--force-conflicts", "--validate=false")
+        self.namespace.kubectl("apply", *options, "--filename=-", stdin=manifests)
+
     def scale(self, count):
         """Sets replicaCount, and has the kubelet refresh the pods' ConfigMap at once. Does not wait."""
         pods = self.pods()[:count]

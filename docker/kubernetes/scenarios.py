@@ -45,10 +45,11 @@ APACHE_JARS = Path(os.environ["OX_CACHE"], "jars-3.9.5")
 APACHE_SCRIPTS = Path(os.environ["OX_CACHE"], "apache-scripts/bin")
 PREVIOUS_SOURCE = Path("/var/lib/previous")
 POD_CONFIG = "/opt/bitnami/zookeeper/conf/zoo.cfg"
-DNS_CACHE_SECONDS = 30
 TLS_PORTS = {3181: "client", 3888: "quorum"}
 # A server logs this when it has joined a quorum.
 SERVING = "serving clients in"
+# A pod logs this if it has no token, and cannot reach a pod that confirms its membership.
+WAITING = "waiting for pod 0 or a running member"
 
 
 def pod_name(pod):
@@ -108,10 +109,10 @@ def install(release, workload):
     expect_tools_work(release)
     expect_no_restarts(release, pods)
     exposed = [port for port in (2181, 2888, 3888, 3889) if is_listening(pods[0]["status"]["podIP"], port)]
-    expect(exposed == [2181, 2888], f"a single replica listens on {exposed}")
-    with socket.create_connection((pods[0]["status"]["podIP"], 2888), timeout=30) as connection:
-        identity = connection.makefile().read()
-    expect(identity == f"oxkeeper standalone {release.host_name(pod_name(pods[0]))}\n", f"port 2888 sent {identity!r}")
+    expect(exposed == [2181, 3889], f"a single replica listens on {exposed}")
+    with socket.create_connection((pods[0]["status"]["podIP"], 3889), timeout=30) as connection:
+        line = connection.makefile().read()
+    expect(line == f"oxkeeper pod {release.host_name(pod_name(pods[0]))} trusted 1 ff\n", f"port 3889 sent {line!r}")
     release.namespace.kubectl("delete", "pod", pod_name(pods[0]), "--wait=false")
     release.await_ready(replaced=pods)
 
@@ -199,6 +200,37 @@ def upgrade_without_persistence(release, workload):
     release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous", replicaCount=3, persistence={"enabled": False})
     workload.start(release)
     release.upgrade(image={"tag": "current"})
+    await_members(release, 3)
+
+
+def without_persistence(release: Release, workload: Workload) -> None:
+    """Deletes one pod, each pair of pods, and all pods. Only the last step loses the data."""
+    namespace = release.namespace
+    pods = release.install(replicaCount=3, persistence={"enabled": False})
+    wait_until("the configuration version is a zxid", lambda: config_version(release) >> 32)
+
+    def children(pod: dict) -> set[str]:
+        with session(pod["status"]["podIP"]) as client:
+            client.sync("/")
+            return set(client.get_children("/")) - {"zookeeper"}
+
+    written = set()
+    for ordinals in ((0,), (2,), (0, 1), (0, 2), (1, 2)):
+        with session(pods[0]["status"]["podIP"]) as client:
+            written.add(client.create(f"/{len(written)}").removeprefix("/"))
+        # A write that only the deleted pods have could not survive.
+        expect(all(children(pod) == written for pod in pods), "a pod lacks a write")
+        deleted = [pods[ordinal] for ordinal in ordinals]
+        namespace.kubectl("delete", "pods", *map(pod_name, deleted), "--wait=false")
+        pods = release.await_ready(replaced=deleted)
+        expect(all(children(pod) == written for pod in pods), f"deleting pods {ordinals} lost data")
+
+    # A new pod could otherwise copy the data from one that is still terminating.
+    with namespace.pod_limit(0):
+        namespace.kubectl("delete", "pods", "--all")
+    pods = release.await_ready(replaced=pods)
+    expect(not any(map(children, pods)), "the tree is not empty")
+    workload.start(release)
     await_members(release, 3)
 
 
@@ -434,17 +466,49 @@ def replace_leftover_claims(release: Release) -> None:
 
 
 def leftover_claims(release: Release, workload: Workload) -> None:
-    """Scales a new single replica onto leftover claims, as Argo CD does: without the chart's tokens."""
+    """Scales a new single replica onto leftover claims, as Argo CD does, while pod 0 is being replaced."""
     start_next_to_leftover_claims(release, workload)
-    # Until the cached address of the earlier pod 0 expires, new pods cannot reach this one.
-    time.sleep(DNS_CACHE_SECONDS)
-    pods = release.pods()
-    release.namespace.kubectl("patch", "configmap", f"{release.full_name}-replicas", '-p={"data": {"replicas": "3"}}')
-    release.refresh_volumes(pods)
-    wait_until("pod 0 has left standalone mode", lambda: server_mode(pods[0]["status"]["podIP"]) == "leader")
-    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
-    await_leftover_pods(release, "another ensemble")
+    with release.namespace.pod_limit(0):
+        release.namespace.kubectl("delete", "pods", "--all")
+        release.apply_template(replicaCount=3)
+        release.set_first_ordinal(1)
+    await_leftover_pods(release, WAITING)
+    release.set_first_ordinal(0)
+    await_leftover_pods(release, "discarding the stored membership")
+    await_leftover_pods(release, "cannot vote for or follow server 1", ordinals=(1,))
     replace_leftover_claims(release)
+
+
+def restart_without_pod_0(release: Release) -> None:
+    """Stops all three pods, and starts only pods 1 and 2. Does not wait for them."""
+    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=0")
+    wait_until("the pods are gone", lambda: not release.pods())
+    release.set_first_ordinal(1)
+    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=2")
+
+
+def cold_start_without_pod_0(release: Release, workload: Workload) -> None:
+    """Pods 1 and 2 start at once after `helm install`. Without a lookup, they wait for the chart value."""
+    old = release.install(replicaCount=3)
+    workload.start(release)
+    await_members(release, 3)
+    restart_without_pod_0(release)
+    release.await_ready(replaced=old)
+    expect(not release.namespace.find_logs(WAITING), "a pod waited although the chart had assigned tokens")
+    workload.await_progress()
+
+    release.apply_template(only="replicas.yaml", replicaCount=3)
+    restart_without_pod_0(release)
+    await_leftover_pods(release, WAITING)
+    waiting = release.pods()
+    value = re.search(r"trustClaim=(\S+)", release.log_of(2))[1]
+    release.apply_template(only="replicas.yaml", replicaCount=3, trustClaim=value)
+    release.refresh_volumes(waiting)
+    release.await_ready()
+    expect_no_restarts(release, waiting)
+    release.set_first_ordinal(0)
+    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
+    await_members(release, 3)
 
 
 def leftover_claims_without_pod_0(release: Release, workload: Workload) -> None:
@@ -470,10 +534,7 @@ def reused_address(release: Release, workload: Workload) -> None:
     await_members(release, 3)
     (stranger,) = Release(namespace, "other").install()
     old = release.pods()
-    namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=0")
-    wait_until("the pods are gone", lambda: not release.pods())
-    release.set_first_ordinal(1)
-    namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=2")
+    restart_without_pod_0(release)
     pods = release.await_ready(replaced=old)
 
     files = [Path("/var/lib/kubelet/pods", pod["metadata"]["uid"], "etc-hosts") for pod in pods]
@@ -640,6 +701,8 @@ SCENARIOS = [
     restore_with_retained_claim,
     leftover_claims,
     leftover_claims_without_pod_0,
+    without_persistence,
+    cold_start_without_pod_0,
     reused_address,
     too_few_replicas,
     cert_manager,
@@ -660,7 +723,9 @@ SCENARIOS = [
 ]
 WITHOUT_QUORUM = [
     all_pods_deleted,
+    cold_start_without_pod_0,
     install,
+    leftover_claims,
     leftover_claims_without_pod_0,
     reused_address,
     too_few_replicas,

@@ -66,7 +66,7 @@ spec:
             - --replicas=/chart/replicas
             - --first-id={{ int .Values.minServerId }}
             - --server-ports={{ $ports.follower }}:{{ $ports.election }}
-            {{- /* The server ignores this flag. The chart recognizes its own pods by it. */}}
+            {{- /* The chart also recognizes its own pods by this flag. */}}
             - --scaling-port={{ $ports.scaling }}
             - --volume=/bitnami/zookeeper
             - {{ print "--data-dir=" ($persistence.dataDir | default ".") | quote }}

@@ -68,6 +68,10 @@ fn find_api_resource(path: &str, objects: &[Value]) -> Option<Value> {
             ],
         ),
         "/apis/apps/v1" => resources("apps/v1", &["StatefulSet"]),
+        "/apis/apps/v1/namespaces/test/statefulsets" => {
+            let items = objects.iter().filter(|it| it["kind"] == "StatefulSet");
+            json!({"apiVersion": "apps/v1", "kind": "StatefulSetList", "items": items.collect::<Vec<_>>()})
+        }
         _ => objects.iter().find(is_asked_for)?.clone(),
     })
 }

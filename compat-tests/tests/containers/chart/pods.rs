@@ -12,6 +12,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::{self, NO_AUTH, op};
 use serde_json::{Value, json};
 
+use super::helm::HelmRelease;
 use super::rendered_manifests::values_with_all_features;
 use super::stateful_set::StatefulSet;
 use super::writers::PodWriters;
@@ -91,6 +92,133 @@ pub(crate) fn too_few_pods_and_an_old_volume_lose_nothing() -> Result<(), SkipRe
         set.await_ready();
     }
     writers.assert_no_writes_lost(&set);
+    Ok(())
+}
+
+/// A pod logs this while it waits for pod 0. These tests render the chart without a cluster, so it
+/// assigns no tokens.
+const WAITING: &str = "waiting for pod 0 or a running member";
+
+fn start_pods(set: &mut StatefulSet, ordinals: &[u64]) {
+    for &ordinal in ordinals {
+        let pod = set.start(ordinal);
+        set.pods.insert(ordinal, pod);
+    }
+}
+
+fn erase_volume(set: &StatefulSet, ordinal: u64) {
+    fs::remove_dir_all(set.volume_dir("data", ordinal)).expect("remove the directory");
+}
+
+/// Installs three pods, and waits until each has `/kept` and a membership from a leader.
+fn install_with_znode(values: &Value) -> Result<StatefulSet, SkipReason> {
+    let set = StatefulSet::install(values)?;
+    set.pods[&0].connect_client().create("/kept", b"", 0);
+    for (&ordinal, pod) in &set.pods {
+        let file = set
+            .volume_dir("data", ordinal)
+            .join("data/version-2/oxkeeper.membership");
+        wait_until("pod 0 has confirmed the membership", || {
+            fs::read_to_string(&file).is_ok_and(|text| !text.ends_with("version fd\n"))
+        });
+        await_znode(pod, "/kept");
+    }
+    Ok(set)
+}
+
+#[track_caller]
+fn await_znode(pod: &Container, path: &str) {
+    wait_until(path, || pod.connect_client().get(path).is_some());
+}
+
+pub(crate) fn leftover_claims_are_not_served_while_pod_0_is_replaced() -> Result<(), SkipReason> {
+    let mut set = install_with_znode(&values_with_replicas(3))?;
+    set.pods.clear();
+    erase_volume(&set, 0);
+    set.upgrade(&values_with_replicas(1))?;
+    set.pods[&0].connect_client().create("/new", b"", 0);
+    set.pods.clear();
+
+    set.release = HelmRelease::render(&values_with_replicas(3))?;
+    start_pods(&mut set, &[1, 2]);
+    set.pods.values().for_each(|pod| pod.await_log(WAITING));
+    start_pods(&mut set, &[0]);
+    for ordinal in [1, 2] {
+        set.pods[&ordinal].await_log("discarding the stored membership");
+    }
+    set.pods[&1].await_log("cannot vote for or follow server 1");
+    for ordinal in [1, 2] {
+        let pod = set.pods.remove(&ordinal).expect("a pod");
+        assert!(!pod.read_log().contains("serving clients in"));
+        drop(pod);
+        erase_volume(&set, ordinal);
+    }
+    set.reconcile_replicas();
+    set.await_ready();
+    set.pods.values().for_each(|pod| await_znode(pod, "/new"));
+    Ok(())
+}
+
+pub(crate) fn cold_start_waits_until_pod_0_answers_or_a_claim_is_trusted() -> Result<(), SkipReason>
+{
+    let mut values = values_with_replicas(3);
+    let mut set = install_with_znode(&values)?;
+    // A running member answers in place of pod 0, even without a quorum.
+    set.pods.retain(|&ordinal, _| ordinal == 1);
+    start_pods(&mut set, &[2]);
+    await_znode(&set.pods[&2], "/kept");
+
+    set.pods.clear();
+    start_pods(&mut set, &[1, 2]);
+    set.pods.values().for_each(|pod| pod.await_log(WAITING));
+    assert!(set.passes_probe(1, "livenessProbe"));
+    let log = set.pods[&2].read_log();
+    let (_, advice) = log.split_once("trustClaim=").expect("the value is named");
+    values["trustClaim"] = advice.lines().next().into();
+    set.release = HelmRelease::render(&values)?;
+    set.write_projected_volumes(2);
+    set.pods.values().for_each(|pod| await_znode(pod, "/kept"));
+
+    // The value does not end the next wait, but an empty pod 0 does.
+    set.pods.clear();
+    start_pods(&mut set, &[1, 2]);
+    set.pods.values().for_each(|pod| pod.await_log(WAITING));
+    erase_volume(&set, 0);
+    start_pods(&mut set, &[0]);
+    set.pods.values().for_each(|pod| await_znode(pod, "/kept"));
+    Ok(())
+}
+
+pub(crate) fn pods_without_persistence_keep_the_data_while_one_remains() -> Result<(), SkipReason> {
+    let values = json!({"replicaCount": 3, "persistence": {"enabled": false}});
+    let mut set = install_with_znode(&values)?;
+    for survivor in [0, 1] {
+        set.pods.retain(|&ordinal, _| ordinal == survivor);
+        set.reconcile_replicas();
+        set.await_ready();
+        set.pods.values().for_each(|pod| await_znode(pod, "/kept"));
+    }
+
+    // The empty majority must wait for the remaining pod's server, however slow that is.
+    set.pods.retain(|&ordinal, _| ordinal == 2);
+    let signal_server = |set: &StatefulSet, signal: &str| {
+        let script = format!("kill -{signal} $(ps -o pid= --ppid 1)");
+        set.pods[&2].run_bash(&script).expect_exit(0, &[]);
+    };
+    signal_server(&set, "STOP");
+    set.reconcile_replicas();
+    set.pods[&0].await_log("another pod belongs to an existing ensemble");
+    for ordinal in [0, 1] {
+        set.pods[&ordinal].await_log("LOOKING");
+    }
+    signal_server(&set, "CONT");
+    set.await_ready();
+    set.pods.values().for_each(|pod| await_znode(pod, "/kept"));
+
+    set.pods.clear();
+    set.reconcile_replicas();
+    set.await_ready();
+    assert!(set.pods[&0].connect_client().get("/kept").is_none());
     Ok(())
 }
 

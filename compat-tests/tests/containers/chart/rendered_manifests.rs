@@ -296,13 +296,41 @@ pub(crate) fn a_scale_up_assigns_tokens_to_the_added_pods() -> Result<(), SkipRe
         objects = release.0;
         Ok(entries)
     };
-    assert!(scale(3)?.is_empty());
+    let installed = scale(3)?;
+    assert!(matches!(&installed[..], [all] if all.starts_with("*=") && all != "*="));
     let first = scale(5)?;
-    assert!(matches!(&first[..], [a, b] if a.starts_with("3=") && b.starts_with("4=")));
+    assert_eq!(first[..1], installed);
+    assert!(matches!(&first[1..], [a, b] if a.starts_with("3=") && b.starts_with("4=")));
     assert_eq!(scale(5)?, first);
-    assert_eq!(scale(4)?, first[..1]);
+    assert_eq!(scale(4)?, first[..2]);
     let second = scale(5)?;
-    assert!(second[0] == first[0] && second[1] != first[1], "{second:?}");
+    assert!(
+        second[..2] == first[..2] && second[2] != first[2],
+        "{second:?}"
+    );
+    Ok(())
+}
+
+pub(crate) fn volumes_in_use_are_trusted_only_after_a_lookup() -> Result<(), SkipReason> {
+    let mut values =
+        json!({"replicaCount": 3, "pdb": {"create": false}, "networkPolicy": {"enabled": false}});
+    let data = |release: &HelmRelease| {
+        release.find_object("ConfigMap", "zk-zookeeper-replicas")["data"].clone()
+    };
+    let offline = HelmRelease::render(&values)?;
+    assert_eq!(data(&offline)["added"], "");
+    // Another chart has no such ConfigMap.
+    let migrated = vec![offline.find_object("StatefulSet", "zk-zookeeper").clone()];
+    for objects in [offline.0.clone(), migrated] {
+        let manifests = render_with_existing_objects(objects, &values)?;
+        let release = HelmRelease::parse(&manifests.expect("the size is unchanged"))?;
+        assert_eq!(data(&release)["added"], "*=");
+    }
+
+    values["trustClaim"] = "pod1-0".into();
+    let trusting = HelmRelease::render(&values)?;
+    assert_eq!(data(&trusting)["trustClaim"], "pod1-0");
+    assert_eq!(trusting.stateful_set_spec(), offline.stateful_set_spec());
     Ok(())
 }
 

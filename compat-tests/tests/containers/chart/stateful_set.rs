@@ -118,7 +118,7 @@ impl StatefulSet {
     }
 
     /// Writes the files of a pod's secrets and config maps.
-    fn write_projected_volumes(&self, ordinal: u64) {
+    pub(crate) fn write_projected_volumes(&self, ordinal: u64) {
         for volume in iter_array(&self.pod_spec()["volumes"]) {
             let (kind, name) = match (
                 volume["configMap"]["name"].as_str(),

@@ -4,8 +4,8 @@
 //! Invariant: the ensemble alone decides its membership. A pod only requests changes, and stores
 //! the result for its next start.
 
+mod announcement;
 pub(super) mod backup;
-mod identity;
 mod key_store;
 mod membership;
 mod reconfig;
@@ -14,6 +14,7 @@ mod scaling;
 mod server;
 mod stale_membership;
 mod stored_membership;
+mod survey;
 mod volume;
 
 use std::path::{Path, PathBuf};
@@ -23,18 +24,21 @@ use std::time::{Duration, Instant};
 use ox_command::srvr::Mode;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
 
 use super::bitnami::{self, ServerPaths};
 use super::environment::Environment;
 use super::failure::{StartupError, io_error_context};
 use super::files;
+use announcement::Announcement;
 use membership::{LOOPBACK, Membership, PodAddresses};
 use reconfig::ReconfigClient;
-use scale_up::ScaleUpCheck;
+use scale_up::{ScaleUpCheck, VolumeTrust};
 use scaling::{ScalingPlanner, StartPlan};
 use server::ServerProcess;
 use stale_membership::{Pod0Report, StaleMembershipCheck, Verdict};
 use stored_membership::MembershipStore;
+use survey::{Confirmation, Survey};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -68,9 +72,9 @@ pub struct PodArgs {
     /// The quorum and election ports, such as 2888:3888
     #[arg(long)]
     server_ports: String,
-    /// Ignored. The chart recognizes its own pods by it
-    #[arg(long = "scaling-port", hide = true)]
-    _scaling_port: Option<u16>,
+    /// The port on which pods tell each other their membership
+    #[arg(long, default_value_t = 3889, hide = true)]
+    scaling_port: u16,
     /// The mount point of the data volume
     #[arg(long)]
     volume: PathBuf,
@@ -87,6 +91,8 @@ struct PodSupervisor<'a> {
     paths: ServerPaths,
     store: MembershipStore,
     scale_up: ScaleUpCheck,
+    /// The result of the previous poll, to log the advice only once.
+    previous_trust: VolumeTrust,
     stale_check: StaleMembershipCheck,
     planner: ScalingPlanner,
     client: ReconfigClient,
@@ -127,9 +133,11 @@ pub(super) fn run(arguments: &PodArgs, environment: Environment) -> Result<ExitC
             first_id: arguments.first_id,
             server_ports: arguments.server_ports.clone(),
             client_port: bitnami::client_port(&environment)?,
+            scaling_port: arguments.scaling_port,
             has_client_address: environment.is_set("ZOO_CFG_clientPortAddress"),
         },
         scale_up,
+        previous_trust: VolumeTrust::Trusted,
         stale_check: StaleMembershipCheck::new(ordinal),
         store,
         planner: ScalingPlanner::new(ordinal),
@@ -162,6 +170,11 @@ fn read_desired_size(file: &Path) -> Result<u8, StartupError> {
     number.filter(|&number| number > 0).ok_or_else(refused)
 }
 
+fn describe_stored(membership: Membership) -> String {
+    let Membership { version, size } = membership;
+    format!("the stored membership ({size} members, version {version:x})")
+}
+
 impl PodSupervisor<'_> {
     /// Supervises the pod's server until SIGTERM or SIGINT is received, or until the server exits.
     async fn supervise(&mut self) -> Result<ExitCode, StartupError> {
@@ -173,11 +186,16 @@ impl PodSupervisor<'_> {
         let mut hangup = listen(SignalKind::hangup())?;
         let mut quit = listen(SignalKind::quit())?;
         let stores = key_store::prepare_pem_key_stores(&mut self.environment, &self.paths.conf)?;
+        let (announced, latest) = watch::channel(self.announcement());
+        let port = self.addresses.scaling_port;
+        // The server does not need the port, so another container may be using it.
+        announcement::listen(port, latest)
+            .unwrap_or_else(|error| eprintln!("cannot answer other pods on port {port}: {error}"));
         loop {
             // A new process has no signal handlers yet, so these signals wait until it has loaded.
             let is_loaded = self.server.as_ref().is_some_and(ServerProcess::is_loaded);
             tokio::select! {
-                result = self.reconcile() => result?,
+                result = self.reconcile(&announced) => result?,
                 _ = child.recv() => {}
                 _ = hangup.recv(), if is_loaded => self.signal_server(Signal::HUP),
                 _ = quit.recv(), if is_loaded => self.signal_server(Signal::QUIT),
@@ -203,6 +221,14 @@ impl PodSupervisor<'_> {
         Ok(ExitCode::SUCCESS)
     }
 
+    fn announcement(&self) -> Announcement {
+        Announcement {
+            host: self.addresses.host_name(self.ordinal),
+            membership: self.store.membership(),
+            is_trusted: self.scale_up.is_trusted(),
+        }
+    }
+
     fn signal_server(&self, signal: Signal) {
         if let Some(server) = self.server.as_ref().filter(|server| server.is_loaded()) {
             server.signal(signal);
@@ -210,15 +236,25 @@ impl PodSupervisor<'_> {
     }
 
     /// Starts the server or requests the next membership change, and sleeps until the next poll.
-    async fn reconcile(&mut self) -> Result<(), StartupError> {
+    async fn reconcile(
+        &mut self,
+        announced: &watch::Sender<Announcement>,
+    ) -> Result<(), StartupError> {
         let wanted = read_desired_size(&self.arguments.replicas)?;
         self.review_membership(wanted).await?;
+        announced.send_replace(self.announcement());
         if let Some(server) = &mut self.server {
             server.poll_loading(self.addresses.client_port).await?;
         }
         let stored = self.store.membership();
         let is_alone = scaling::plan_start(self.ordinal, stored, wanted) == StartPlan::Standalone;
+        let is_unconfirmed = !self.scale_up.is_trusted() && !self.store.is_suspended();
         let status = match self.server.as_ref().map(ServerProcess::is_standalone) {
+            None if is_unconfirmed => format!(
+                "waiting for pod 0 or a running member to answer, because this pod's claim could \
+                 be left over from an earlier ensemble. {}",
+                self.scale_up.describe_override()
+            ),
             None => self.start_server(wanted).await?,
             Some(true) if is_alone => scaling::describe_state(self.ordinal, stored, wanted, true),
             Some(true) => {
@@ -244,12 +280,15 @@ impl PodSupervisor<'_> {
     /// Suspends, resumes or discards the membership on the volume. Without one, the pod keeps its
     /// data and joins like a new pod.
     async fn review_membership(&mut self, wanted: u8) -> Result<(), StartupError> {
-        let mut doubt = self.scale_up.poll(wanted)?;
+        let trust = self.scale_up.poll(wanted)?;
+        let mut doubt = match trust {
+            VolumeTrust::Trusted | VolumeTrust::Unconfirmed => None,
+            VolumeTrust::PredatesScaleUp => Some("it predates the scale-up that added this pod"),
+            VolumeTrust::ExceedsReplicaCount => Some("this pod exceeds replicaCount"),
+        };
         let stored = self.store.on_volume();
-        let Membership { version, size } = stored;
-        let described = format!("the stored membership ({size} members, version {version:x})");
+        let is_suspended = self.store.is_suspended();
         if doubt.is_none() && stored != Membership::UNKNOWN && self.stale_check.is_pending() {
-            let is_suspended = self.store.is_suspended();
             let report = Pod0Report::query(&self.addresses, &self.client, is_suspended).await;
             match self.stale_check.on_report(&report, stored, &self.addresses) {
                 Verdict::Use => {}
@@ -257,23 +296,56 @@ impl PodSupervisor<'_> {
                     doubt = Some("an unidentified standalone server has pod 0's address")
                 }
                 Verdict::Discard => {
-                    eprintln!("discarding {described}, because pod 0 serves without this pod");
-                    self.stop_server()?;
-                    return self.store.store(Membership::UNKNOWN);
+                    return self.discard_membership("pod 0 serves without this pod");
                 }
             }
         }
-        if doubt.is_some() != self.store.is_suspended() {
-            match doubt {
-                Some(reason) => eprintln!(
+        let survey = Survey {
+            addresses: &self.addresses,
+            own_ordinal: self.ordinal,
+            replicas: wanted,
+        };
+        // Empty pods could elect each other before they hear from the pod that has the data.
+        let may_bootstrap = self.ordinal == 0 && stored.is_new_ensemble();
+        if may_bootstrap && (self.server.is_none() || is_suspended) {
+            self.store.persist()?;
+            let has_ensemble = survey.finds_ensemble().await;
+            doubt = has_ensemble.then_some("another pod belongs to an existing ensemble");
+        } else if doubt.is_none() && trust == VolumeTrust::Unconfirmed {
+            match survey.confirm(stored).await {
+                Some(Confirmation::Confirmed) => self.scale_up.trust(),
+                Some(Confirmation::Contradicted) => {
+                    return self.discard_membership("another pod has a different one");
+                }
+                None => {}
+            }
+        }
+        if doubt.is_some() != is_suspended {
+            let described = describe_stored(stored);
+            if let Some(reason) = doubt {
+                eprintln!(
                     "not using {described}, because {reason}; waiting to learn the membership \
                      from another pod"
-                ),
-                None => eprintln!("using {described} again"),
+                );
+            } else if self.scale_up.is_trusted() {
+                eprintln!("using {described} again");
             }
             self.stop_server()?;
             self.store.set_suspended(doubt.is_some());
         }
+        if trust == VolumeTrust::PredatesScaleUp && self.previous_trust != trust {
+            eprintln!("{}", self.scale_up.describe_override());
+        }
+        self.previous_trust = trust;
+        Ok(())
+    }
+
+    fn discard_membership(&mut self, reason: &str) -> Result<(), StartupError> {
+        let described = describe_stored(self.store.on_volume());
+        eprintln!("discarding {described}, because {reason}");
+        self.stop_server()?;
+        self.store.store(Membership::UNKNOWN)?;
+        self.scale_up.trust();
         Ok(())
     }
 
@@ -303,7 +375,6 @@ impl PodSupervisor<'_> {
                     &self.environment,
                     &self.paths,
                     &self.client,
-                    &self.addresses,
                 )?);
                 return Ok(status);
             }
@@ -311,10 +382,12 @@ impl PodSupervisor<'_> {
             StartPlan::Join => {
                 // A server that started now would back off for up to a minute between attempts.
                 let (host, port) = (self.addresses.host_name(0), self.addresses.client_port);
-                if server::serving_mode(&host, port).await == Some(Mode::Standalone) {
+                if self.ordinal > 0
+                    && server::serving_mode(&host, port).await == Some(Mode::Standalone)
+                {
                     return Ok("waiting for pod 0 to see the new replicaCount".to_owned());
                 }
-                self.addresses.joiner_settings(wanted)
+                self.addresses.joiner_settings(self.ordinal, wanted)
             }
             StartPlan::AfterPod1(membership) => {
                 let (host, port) = (self.addresses.host_name(1), self.addresses.client_port);

@@ -36,6 +36,16 @@ impl Membership {
     pub(super) fn is_bootstrap(self) -> bool {
         (1..=256).contains(&self.version)
     }
+
+    /// Returns whether this is what an empty pod 0 proposes for several members.
+    pub(super) fn is_new_ensemble(self) -> bool {
+        self.size > 1 && self == Self::bootstrap(self.size)
+    }
+
+    /// Returns whether the version is a zxid, which only a leader assigns.
+    pub(super) fn is_reconfigured(self) -> bool {
+        self.version > 0 && !self.is_bootstrap()
+    }
 }
 
 /// The addresses and server IDs of a StatefulSet's pods.
@@ -46,6 +56,7 @@ pub(super) struct PodAddresses {
     pub(super) first_id: u32,
     pub(super) server_ports: String,
     pub(super) client_port: u16,
+    pub(super) scaling_port: u16,
     /// Whether `clientPortAddress` is set, which conflicts with a client port in `server.N` lines.
     pub(super) has_client_address: bool,
 }
@@ -53,11 +64,6 @@ pub(super) struct PodAddresses {
 impl PodAddresses {
     pub(super) fn host_name(&self, ordinal: u8) -> String {
         format!("{}-{ordinal}.{}", self.set, self.domain)
-    }
-
-    /// Returns `None` if the port is invalid, which an ensemble member reports.
-    pub(super) fn quorum_port(&self) -> Option<u16> {
-        self.server_ports.split(':').next()?.parse().ok()
     }
 
     fn server_id(&self, ordinal: u8) -> i64 {
@@ -96,13 +102,13 @@ impl PodAddresses {
 
     /// Returns the `zoo.cfg` settings of a pod that has yet to learn the membership. They list all
     /// `size` pods, so that any of them can supply it. Only pod 0 has a voting weight, so that new
-    /// pods cannot form an ensemble among themselves.
-    pub(super) fn joiner_settings(&self, size: u8) -> Vec<(String, String)> {
+    /// pods cannot form an ensemble among themselves. If pod 0 itself is joining, no pod has one.
+    pub(super) fn joiner_settings(&self, own_ordinal: u8, size: u8) -> Vec<(String, String)> {
         let ids = (0..size).map(|ordinal| self.server_id(ordinal).to_string());
         let group = ids.collect::<Vec<_>>().join(":");
         let weights = (0..size).map(|ordinal| {
             let key = format!("weight.{}", self.server_id(ordinal));
-            (key, u8::from(ordinal == 0).to_string())
+            (key, u8::from(ordinal == 0 && own_ordinal > 0).to_string())
         });
         let servers = self.server_settings(size).chain(weights);
         servers.chain([("group.1".to_owned(), group)]).collect()
@@ -143,6 +149,7 @@ pub(super) mod tests {
             first_id: 4,
             server_ports: "1:2".to_owned(),
             client_port: 3,
+            scaling_port: 4,
             has_client_address: false,
         }
     }
@@ -163,9 +170,11 @@ pub(super) mod tests {
 
     #[test]
     fn joiners_have_no_voting_weight() {
-        let config = parse(&addresses().joiner_settings(3));
-        let weights = [4, 5, 6].map(|id| config.voting_weight(ServerId(id)));
-        assert_eq!((weights, config.version), ([1, 0, 0], 0));
-        assert_eq!(addresses().membership_of(&config), None);
+        for (ordinal, expected) in [(1, [1, 0, 0]), (0, [0, 0, 0])] {
+            let config = parse(&addresses().joiner_settings(ordinal, 3));
+            let weights = [4, 5, 6].map(|id| config.voting_weight(ServerId(id)));
+            assert_eq!((weights, config.version), (expected, 0));
+            assert_eq!(addresses().membership_of(&config), None);
+        }
     }
 }

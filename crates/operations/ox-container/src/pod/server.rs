@@ -14,8 +14,6 @@ use ox_proto::EnsembleConfig;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
 
-use super::identity::IdentityListener;
-use super::membership::PodAddresses;
 use super::reconfig::ReconfigClient;
 use crate::bitnami::{self, ServerPaths};
 use crate::environment::Environment;
@@ -28,25 +26,16 @@ pub(super) struct ServerProcess {
     conf: PathBuf,
     is_standalone: bool,
     is_loaded: bool,
-    identity: Option<IdentityListener>,
 }
 
 impl ServerProcess {
-    /// Starts a server that has no quorum or election port, and identifies it to the other pods.
+    /// Starts a server that has no quorum or election port.
     pub(super) fn start_standalone(
         environment: &Environment,
         paths: &ServerPaths,
         client: &ReconfigClient,
-        addresses: &PodAddresses,
     ) -> Result<Self, StartupError> {
-        let mut server = Self::spawn(&base_environment(environment, client)?, paths, true)?;
-        if let Some(port) = addresses.quorum_port() {
-            // The server does not need the port, so another container may be using it.
-            let report = |error| eprintln!("cannot send this pod's name on port {port}: {error}");
-            let listener = IdentityListener::bind(port, &addresses.host_name(0));
-            server.identity = listener.map_err(report).ok();
-        }
-        Ok(server)
+        Self::spawn(&base_environment(environment, client)?, paths, true)
     }
 
     /// Starts an ensemble member that only `client` may reconfigure. `own_line` and `members` are
@@ -90,7 +79,6 @@ impl ServerProcess {
             conf: paths.conf.clone(),
             is_standalone,
             is_loaded: false,
-            identity: None,
         })
     }
 
@@ -286,7 +274,6 @@ mod tests {
             conf: conf.path().into(),
             is_standalone: false,
             is_loaded: false,
-            identity: None,
         };
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();

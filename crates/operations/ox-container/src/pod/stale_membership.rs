@@ -2,10 +2,11 @@
 //!
 //! Pods with leftover volumes could form a quorum without pod 0. The election protocol does not
 //! prevent that, because a standalone server takes no part in it and a leader ignores other
-//! memberships. This check covers the scale-ups that [`super::scale_up`] is not told about.
+//! memberships. This check covers a rollback, which restores old tokens of [`super::scale_up`], and a
+//! pod 0 that cannot answer a [`super::survey`].
 //!
 //! Invariants: a cached DNS answer can lead to another release's server, so a membership is discarded
-//! only for a configuration or an [`identity`] that names pod 0's host. If pod 0 does not serve,
+//! only for a configuration or an [`announcement`] that names pod 0's host. If pod 0 does not serve,
 //! nothing is concluded, so that the other members can form a quorum without it.
 
 use std::net::IpAddr;
@@ -18,9 +19,9 @@ use tokio::time::timeout;
 
 use super::membership::{Membership, PodAddresses};
 use super::reconfig::ReconfigClient;
-use super::{identity, server};
+use super::{announcement, server};
 
-/// Limits the lookup, `srvr` and the identity query, each of which delays the start of the server.
+/// Limits the lookup, `srvr` and the announcement, each of which delays the start of the server.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,9 +73,11 @@ impl Pod0Report {
         let state = match timeout(STEP_TIMEOUT, first_mode).await.ok().flatten() {
             None => Pod0State::NotServing,
             Some((ip, Mode::Standalone)) => {
-                let query = async { identity::query((ip, addresses.quorum_port()?).into()).await };
-                let name = timeout(STEP_TIMEOUT, query).await.ok().flatten();
-                name.map_or(Pod0State::Unidentified(ip), Pod0State::Standalone)
+                let query = announcement::query((ip, addresses.scaling_port).into());
+                match timeout(STEP_TIMEOUT, query).await {
+                    Ok(Ok(Some(announced))) => Pod0State::Standalone(announced.host),
+                    _ => Pod0State::Unidentified(ip),
+                }
             }
             Some(_) => {
                 let config = timeout(CONFIG_TIMEOUT, client.fetch_config(&host, port)).await;
