@@ -8,18 +8,19 @@ mod links;
 mod matrix;
 mod openssl;
 mod rejected_clients;
+mod renewal;
 mod shell;
 mod tls_server;
 mod verification;
 
 use compat_tests::server::released_binary;
-use compat_tests::suite::TestCase;
+use compat_tests::suite::{TestCase, with_prefix};
 use compat_tests::test_cases;
 
 use verification::Preparation;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![
+    let mut tests = test_cases![
         client::java_with_every_store_format,
         client::java_with_default_openssl_certificates,
         client::kazoo_with_and_without_a_certificate,
@@ -62,5 +63,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         verification::separate_client_and_server_stores_with_apache,
         verification::revoked_certificates_are_refused_after_a_reload,
         verification::sighup_does_not_stop_a_server_without_tls,
-    ]
+    ];
+    tests.extend(with_prefix("renewal_", renewal::tests()));
+    tests
 }

@@ -50,8 +50,8 @@ pub(crate) fn member_with_a_wrong_certificate_verifies_and_warns() -> Result<(),
     start(&mut ensemble)?;
     assert_eq!(admitted(), [true, false]);
     install("app");
-    ensemble.wait_for_log(1, "reloaded the TLS keys");
-    assert_eq!(admitted(), [true, false], "after a reload");
+    ensemble.wait_for_log(1, "cannot reload the TLS keys");
+    assert_eq!(admitted(), [true, false], "after a rejected renewal");
 
     ensemble.kill(1);
     start(&mut ensemble)?;

@@ -91,4 +91,4 @@ pub use throttles::{
     ConnectionThrottleSettings, LargeRequestSettings, RequestThrottleSettings, SessionWeights,
     ThrottleSettings,
 };
-pub use tls::{ClientTls, ConnectionPurpose, HttpTls, QuorumTls, TlsSettings};
+pub use tls::{ClientTls, ConnectionPurpose, HttpTls, QuorumTls, TlsSettings, member_hosts};

@@ -39,7 +39,7 @@ impl fmt::Display for SettingOrigin {
 pub enum WarningKind {
     /// The contents of the `myid` file.
     MyId,
-    /// A weak certificate, an expired CRL or a missing trust store.
+    /// A weak or rejected certificate, an expired CRL or a missing trust store.
     Certificate,
     /// A quorum certificate that does not name the host in this member's `server.N` line.
     WrongHost,

@@ -4,11 +4,14 @@
 //! the first client connects. An unsupported security setting is a startup error. Source:
 //! `X509Util.java`, `QuorumPeerConfig.configureSSLAuth`; operations.md 1.8 and 7.7, quorum.md 13.1.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ox_tls::{ClientAuth, HostVerificationRules};
+use ox_proto::EnsembleMember;
+use ox_tls::{CertificateCheck, ClientAuth, HostVerificationRules, MemberHostNames, TlsContext};
 
-use super::ensemble::EnsembleSettings;
+use super::ensemble::{EnsembleSettings, KnownHosts};
 use super::keys;
 use super::listen::{ListenConfig, read_secure_listener};
 use super::reader::{ConfigReader, RawSetting};
@@ -24,7 +27,7 @@ mod profile;
 
 pub use connector::ConnectionPurpose;
 pub(crate) use connector::build_tls_connector;
-use context::read_tls_settings;
+use context::{load_stores, parse_tls_settings, read_tls_settings};
 pub use http::HttpTls;
 pub(crate) use http::read_admin_server_tls;
 pub(crate) use jvm::warn_about_ignored_flags;
@@ -66,6 +69,34 @@ pub struct QuorumTls {
     pub accepts_joiners: bool,
     /// Whether a member must connect from an address that matches its certificate.
     pub checks_source: bool,
+}
+
+impl QuorumTls {
+    /// Combines these settings with the loaded stores and the members' hosts. Not part of the stable
+    /// API.
+    pub fn to_policy(&self, context: TlsContext, ensemble: &EnsembleSettings) -> ox_tls::QuorumTls {
+        let reconfig = ensemble.reconfig.as_ref();
+        let proposed = reconfig.and_then(|reconfig| reconfig.proposed.as_ref());
+        let listed = KnownHosts::read(ensemble).resolve(&ensemble.members);
+        let configs = [&listed].into_iter().chain(proposed);
+        let members = configs.flat_map(|config| config.members.values());
+        ox_tls::QuorumTls {
+            context: Arc::new(context),
+            connects_with_tls: self.connects_with_tls,
+            accepts_plaintext: self.accepts_plaintext,
+            detection: self.detection,
+            accepts_joiners: self.accepts_joiners,
+            checks_source: self.checks_source,
+            hosts: MemberHostNames::new(member_hosts(members)),
+            own_hosts: MemberHostNames::new(member_hosts(listed.members.get(&ensemble.id))),
+        }
+    }
+}
+
+/// Returns the distinct hosts of `members`. Not part of the stable API.
+pub fn member_hosts<'a>(members: impl IntoIterator<Item = &'a EnsembleMember>) -> BTreeSet<String> {
+    let addresses = members.into_iter().flat_map(|member| &member.addresses);
+    addresses.map(|address| address.host.clone()).collect()
 }
 
 /// TLS and `x509` authentication settings.
@@ -150,12 +181,13 @@ fn read_quorum_tls(
     let by_tls = connects_with_tls.then_some(keys::SSL_QUORUM);
     let by_unification = accepts_plaintext.then_some(keys::PORT_UNIFICATION);
     let enabled_by = by_tls.or(by_unification).filter(|_| reader.in_ensemble);
-    let mut settings = read_tls_settings(reader, &QUORUM_PROFILE, refuse_weak, enabled_by)?;
-    let ensemble = ensemble?;
+    let mut settings = parse_tls_settings(reader, &QUORUM_PROFILE, refuse_weak, enabled_by)?;
     let is_requested = settings.check_client_host;
-    hosts::apply_default_quorum_hostname_verification(reader, ensemble, &mut settings);
+    hosts::apply_default_quorum_hostname_verification(reader, &mut settings);
+    let context = load_stores(reader, &QUORUM_KEY_NAMES, &settings)?;
+    let ensemble = ensemble?;
     let millis = u64::try_from(detection).ok().filter(|&millis| millis > 0);
-    Some(QuorumTls {
+    let tls = QuorumTls {
         connects_with_tls,
         accepts_plaintext,
         settings,
@@ -164,7 +196,37 @@ fn read_quorum_tls(
         ),
         accepts_joiners: !is_requested && reader.read_bool(keys::RECONFIG_ENABLED),
         checks_source: reader.read_explicit_bool(QUORUM_KEY_NAMES.client_host) == Some(true),
-    })
+    };
+    warn_about_own_certificates(reader, &tls.to_policy(context, ensemble));
+    Some(tls)
+}
+
+/// Warns about each certificate of this member that it would reject from a peer. That is no error,
+/// because the peers may have other trust stores, or know the member by another name.
+fn warn_about_own_certificates(reader: &mut ConfigReader, tls: &ox_tls::QuorumTls) {
+    let names = &QUORUM_KEY_NAMES;
+    for failure in tls.check_own_certificates() {
+        let (kind, remedy) = match failure.check {
+            // It has been reported as a weakness.
+            CertificateCheck::Dates => continue,
+            CertificateCheck::Host => (
+                WarningKind::WrongHost,
+                format!(
+                    "; reissue the certificate, or set {}=false on every member",
+                    names.host
+                ),
+            ),
+            _ => (WarningKind::Certificate, String::new()),
+        };
+        let store = if failure.store == tls.context.settings().key_store.path {
+            &names.key_store
+        } else {
+            &names.client_key_store
+        };
+        let text = format!("{}: other members may reject it{remedy}", failure.reason);
+        reader.warn_about_key(store.location, text);
+        reader.classify_warning(kind);
+    }
 }
 
 /// Rejects any `ssl.authProvider` other than `x509`, which would need a custom Java class.

@@ -38,9 +38,16 @@ struct AlarmState {
     checking_since: Option<Instant>,
     /// The problem that was last logged.
     reported: Option<String>,
+    /// Why the server does not use the TLS stores that the next start would load.
+    rejected_renewal: Option<String>,
 }
 
 impl RestartAlarm {
+    /// Records whether a renewal is being rejected, which the next check takes into account.
+    pub(crate) fn set_rejected_renewal(&self, rejection: Option<String>) {
+        self.0.lock().rejected_renewal = rejection;
+    }
+
     /// Returns why the alarm is raised, if it is. The text names files.
     pub fn problem(&self) -> Option<String> {
         let state = self.0.lock();
@@ -145,7 +152,10 @@ impl PreflightMonitor {
             })?;
             self.passed_with = Some(files);
         }
-        Ok(())
+        match &context.restart_alarm.0.lock().rejected_renewal {
+            Some(rejection) => Err(format!("the next start would load {rejection}")),
+            None => Ok(()),
+        }
     }
 
     /// Returns the problem of a check if the checks have been failing for the grace period.

@@ -360,9 +360,12 @@ impl LoadedState {
             ));
         }
         let reload = Arc::clone(&lifecycle.reload_tls);
+        let alarmed = Arc::clone(&context);
         tasks.spawn(tls_reload::run_tls_reloader(
             tls_stores,
+            context.security.quorum.tls.clone(),
             reload,
+            move |rejection| alarmed.restart_alarm.set_rejected_renewal(rejection),
             stop.clone(),
         ));
         if storage.settings.member.is_some_and(|member| member.repairs) {

@@ -6,8 +6,8 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::key_set::{Role, Suitability};
+use crate::name;
 use crate::store::{StoreError, StoreFile};
-use crate::{HostVerificationRules, host, name};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
@@ -27,7 +27,6 @@ pub struct CertificateInfo {
     pub from: i64,
     /// The end of the validity period (`notAfter`), in milliseconds since the Unix epoch.
     pub until: i64,
-    der: CertificateDer<'static>,
 }
 
 /// The certificates that a server has loaded.
@@ -56,7 +55,7 @@ impl CertificateInfo {
         role: Role,
     ) -> Vec<Self> {
         let preferred = chains.min_by_key(|chain| Suitability::of(chain, role, None));
-        let chain = preferred.into_iter().flatten().cloned();
+        let chain = preferred.into_iter().flatten();
         chain.filter_map(Self::from_der).collect()
     }
 
@@ -67,25 +66,19 @@ impl CertificateInfo {
     pub fn load_trusted(store: &StoreFile) -> Result<Vec<Self>, StoreError> {
         Ok(store
             .load_trusted_certificates()?
-            .into_iter()
+            .iter()
             .filter_map(Self::from_der)
             .collect())
     }
 
-    pub(crate) fn from_der(der: CertificateDer<'static>) -> Option<Self> {
-        let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+    pub(crate) fn from_der(der: &CertificateDer<'_>) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let validity = certificate.validity();
         Some(Self {
             subject: name::to_rfc2253(certificate.subject()),
             from: validity.not_before.timestamp() * 1000,
             until: validity.not_after.timestamp() * 1000,
-            der,
         })
-    }
-
-    /// Returns whether the certificate is valid for `host`, a host name or IP address.
-    pub fn matches_host(&self, host: &str, rules: HostVerificationRules) -> bool {
-        host::matches_certificate(&self.der, host, rules)
     }
 
     /// Returns how long before its expiry the certificate is reported, in milliseconds.
@@ -127,7 +120,6 @@ mod tests {
                 subject: String::new(),
                 from: 0,
                 until: lifetime,
-                der: Vec::new().into(),
             };
             let found = certificate.describe_expiry(lifetime - left);
             assert_eq!(found.as_deref(), expected, "{lifetime} {left}");

@@ -1,9 +1,7 @@
-//! Server and client TLS configurations, built from the stores and reloaded when they change.
+//! Server and client TLS configurations, built from the stores.
 //!
-//! Invariant: the key, certificates and trust anchors always come from the same load. If a reload
-//! fails, the previous configuration stays active. Session resumption is disabled, so every
-//! connection's certificate is verified and no state is kept for closed connections. Source:
-//! `X509Util.java`, `FileChangeWatcher.java`; operations.md 7.7.
+//! Invariant: session resumption is disabled, so every connection's certificate is verified and no
+//! state is kept for closed connections. Source: `X509Util.java`; operations.md 7.7.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -49,34 +47,49 @@ pub enum LoadError {
     Suites(rustls::Error),
 }
 
-/// The server and client TLS configurations built from the same version of the key and trust
-/// stores.
-struct TlsConfigs {
-    server: Arc<ServerConfig>,
+/// The contents of the key stores.
+#[derive(Clone)]
+pub(crate) struct Keys {
+    pub(crate) server: Arc<KeySet>,
+    /// The entries of `client.keyStore`, if it is set.
+    client: Option<Arc<KeySet>>,
+}
+
+/// The contents of the trust stores. These verifiers have no CRLs, and log nothing.
+#[derive(Clone)]
+pub(crate) struct Trust {
+    of_servers: Arc<TrustVerifier>,
+    of_clients: Arc<TrustVerifier>,
+}
+
+/// The contents of all files of a context.
+#[derive(Clone)]
+pub(crate) struct Stores {
+    pub(crate) keys: Keys,
+    pub(crate) trust: Trust,
+    pub(crate) crls: Option<Arc<CrlSet>>,
+}
+
+/// The server and client TLS configurations, and the stores that they were built from.
+pub(crate) struct TlsConfigs {
+    pub(crate) server: Arc<ServerConfig>,
     client_verifier: Arc<dyn ClientCertVerifier>,
-    client: Arc<ClientConfig>,
-    /// Descriptions of the cryptographic weaknesses in this server's own certificates, such as
-    /// short RSA keys or SHA-1 signatures.
-    weaknesses: Vec<String>,
-    crls: Option<Arc<CrlSet>>,
-    keys: Vec<(Role, Arc<KeySet>)>,
+    pub(crate) client: Arc<ClientConfig>,
+    stores: Stores,
     trusted: Vec<CertificateInfo>,
 }
 
 /// File metadata used to detect changes: device, inode, size and timestamps. `None` if the file
 /// does not exist.
-type FileStamp = Option<(u64, u64, u64, i64, i64, i64)>;
-
-struct LoadedConfigState {
-    configs: Arc<TlsConfigs>,
-    stamps: Vec<FileStamp>,
-}
+pub(crate) type FileStamp = Option<(u64, u64, u64, i64, i64, i64)>;
 
 /// The TLS configurations for one key store and trust store pair.
 pub struct TlsContext {
     settings: TlsContextSettings,
     weakness_log: Arc<WeaknessLog>,
-    state: Mutex<LoadedConfigState>,
+    /// The metadata of the files before they were first loaded.
+    pub(crate) initial_stamps: Vec<FileStamp>,
+    configs: Mutex<Arc<TlsConfigs>>,
 }
 
 impl TlsContext {
@@ -85,14 +98,19 @@ impl TlsContext {
     /// # Errors
     /// Fails if a store cannot be loaded.
     pub fn load(settings: TlsContextSettings) -> Result<Self, LoadError> {
-        let stamps = read_store_stamps(&settings);
+        let initial_stamps = read_store_stamps(&settings);
+        let stores = Stores {
+            keys: Keys::load(&settings)?,
+            crls: load_crls(settings.crls.as_deref())?,
+            trust: Trust::load(&settings)?,
+        };
         let weakness_log = Arc::new(WeaknessLog::default());
-        let configs = Arc::new(TlsConfigs::load(&settings, &weakness_log)?);
-        let state = Mutex::new(LoadedConfigState { configs, stamps });
+        let configs = TlsConfigs::build(&settings, stores, &weakness_log)?;
         Ok(Self {
             settings,
             weakness_log,
-            state,
+            initial_stamps,
+            configs: Mutex::new(Arc::new(configs)),
         })
     }
 
@@ -102,13 +120,13 @@ impl TlsContext {
 
     /// Returns the configuration for incoming connections.
     pub fn server_config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.state.lock().configs.server)
+        Arc::clone(&self.configs.lock().server)
     }
 
     /// Returns whether a handshake would accept this client certificate chain. The caller must
     /// already have verified that the peer holds the private key of the leaf certificate.
     pub fn trusts_client(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let verifier = Arc::clone(&self.state.lock().configs.client_verifier);
+        let verifier = Arc::clone(&self.configs.lock().client_verifier);
         chain.split_first().is_some_and(|(own, issuers)| {
             let verdict = verifier.verify_client_cert(own, issuers, UnixTime::now());
             verdict.is_ok()
@@ -117,19 +135,23 @@ impl TlsContext {
 
     /// Returns the configuration for outgoing connections.
     pub fn client_config(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.state.lock().configs.client)
+        Arc::clone(&self.configs.lock().client)
     }
 
     /// Returns a description of each weakness found in this server's own certificates.
     pub fn certificate_weaknesses(&self) -> Vec<String> {
-        self.state.lock().configs.weaknesses.clone()
+        let keys = self.stores().keys;
+        let weaknesses = keys
+            .iter()
+            .map(|(role, set)| list_own_weaknesses(set, role));
+        weaknesses.flatten().collect()
     }
 
     /// Returns the certificates in use, which differ from the files after a failed reload.
     pub fn certificates(&self) -> StoreCertificates {
-        let configs = Arc::clone(&self.state.lock().configs);
-        let own = configs.keys.iter().flat_map(|(role, keys)| {
-            CertificateInfo::from_preferred_chain(keys.0.iter().map(|key| &key.cert[..]), *role)
+        let configs = Arc::clone(&self.configs.lock());
+        let own = configs.stores.keys.iter().flat_map(|(role, keys)| {
+            CertificateInfo::from_preferred_chain(keys.0.iter().map(|key| &key.cert[..]), role)
         });
         StoreCertificates {
             own: own.collect(),
@@ -139,28 +161,19 @@ impl TlsContext {
 
     /// Describes each CRL that has expired.
     pub fn expired_crls(&self) -> Vec<String> {
-        let crls = self.state.lock().configs.crls.clone();
+        let crls = self.stores().crls;
         crls.map_or_else(Vec::new, |crls| crls.describe_expired(UnixTime::now()))
     }
 
-    /// Reloads the stores if they have changed or `force` is set, and returns whether they were
-    /// reloaded. May block long enough to delay other tasks.
-    ///
-    /// # Errors
-    /// Fails if the new stores cannot be loaded. The previous configuration then stays active until
-    /// the files change again.
-    pub fn reload_stores(&self, force: bool) -> Result<bool, LoadError> {
-        // Record the metadata first, so that a change during loading is detected by the next call.
-        let stamps = read_store_stamps(&self.settings);
-        let changed = self.state.lock().stamps != stamps;
-        if !(force || changed && self.settings.reload) {
-            return Ok(false);
-        }
-        let read = TlsConfigs::load(&self.settings, &self.weakness_log);
-        let mut state = self.state.lock();
-        state.stamps = stamps;
-        state.configs = Arc::new(read?);
-        Ok(true)
+    pub(crate) fn stores(&self) -> Stores {
+        self.configs.lock().stores.clone()
+    }
+
+    /// Makes new connections use `stores`.
+    pub(crate) fn install(&self, stores: Stores) -> Result<(), LoadError> {
+        let configs = TlsConfigs::build(&self.settings, stores, &self.weakness_log)?;
+        *self.configs.lock() = Arc::new(configs);
+        Ok(())
     }
 }
 
@@ -170,7 +183,7 @@ impl std::fmt::Debug for TlsContext {
     }
 }
 
-fn read_store_stamps(settings: &TlsContextSettings) -> Vec<FileStamp> {
+pub(crate) fn read_store_stamps(settings: &TlsContextSettings) -> Vec<FileStamp> {
     settings.file_paths().map(read_file_stamp).collect()
 }
 
@@ -188,51 +201,91 @@ fn read_file_stamp(path: &Path) -> FileStamp {
     ))
 }
 
-impl TlsConfigs {
-    fn load(
-        settings: &TlsContextSettings,
-        weakness_log: &Arc<WeaknessLog>,
-    ) -> Result<Self, LoadError> {
-        let provider = Arc::new(build_crypto_provider(&settings.suites));
-        let mut weaknesses = Vec::new();
-        let mut key_sets = Vec::new();
-        let mut load_keys = |store: &StoreFile, role| -> Result<_, LoadError> {
-            let keys = build_key_set(store.load_keys()?, store, &provider, |chain| {
+impl Keys {
+    pub(crate) fn load(settings: &TlsContextSettings) -> Result<Self, LoadError> {
+        let provider = build_crypto_provider(&settings.suites);
+        let load = |store: &StoreFile| {
+            build_key_set(store.load_keys()?, store, &provider, |chain| {
                 refuse_weak_chain(settings, store, chain)
-            })?;
-            weaknesses.extend(list_own_weaknesses(&keys, role));
-            key_sets.push((role, Arc::clone(&keys)));
-            Ok(keys)
+            })
         };
-        let keys = load_keys(&settings.key_store, Role::Server)?;
-        let client_keys = match &settings.client_key_store {
-            Some(store) => load_keys(store, Role::Client)?,
-            None => Arc::clone(&keys),
-        };
+        Ok(Self {
+            server: load(&settings.key_store)?,
+            client: settings.client_key_store.as_ref().map(load).transpose()?,
+        })
+    }
+
+    /// Returns the entries that are presented in `role`.
+    pub(crate) fn for_role(&self, role: Role) -> &Arc<KeySet> {
+        match (role, &self.client) {
+            (Role::Client, Some(client)) => client,
+            _ => &self.server,
+        }
+    }
+
+    /// Returns the entries of each configured key store.
+    fn iter(&self) -> impl Iterator<Item = (Role, &KeySet)> {
+        let client = self.client.as_deref().map(|keys| (Role::Client, keys));
+        [(Role::Server, &*self.server)].into_iter().chain(client)
+    }
+}
+
+impl Trust {
+    pub(crate) fn load(settings: &TlsContextSettings) -> Result<Self, LoadError> {
+        let provider = build_crypto_provider(&settings.suites);
         let weak = if settings.refuse_weak {
             WeakCertificatePolicy::Refused
         } else {
-            WeakCertificatePolicy::Accepted(Arc::clone(weakness_log))
+            WeakCertificatePolicy::Accepted(Arc::new(WeaknessLog::muted()))
         };
-        let crls = load_crls(settings.crls.as_deref())?;
         let load = |store| {
-            build_trust_verifier(
-                store,
-                Vec::new(),
-                crls.clone(),
-                settings.client_auth,
-                weak.clone(),
-                &provider,
-            )
+            let auth = settings.client_auth;
+            build_trust_verifier(store, Vec::new(), None, auth, weak.clone(), &provider)
         };
-        let trust = load(settings.trust_store.as_ref())?;
-        let server_trust = match &settings.server_trust_store {
+        let of_servers = load(settings.trust_store.as_ref())?;
+        let of_clients = match &settings.server_trust_store {
             Some(store) => load(Some(store))?,
-            None => Arc::clone(&trust),
+            None => Arc::clone(&of_servers),
         };
+        Ok(Self {
+            of_servers,
+            of_clients,
+        })
+    }
+
+    /// Returns the verifier of the certificates that are presented in `role`.
+    pub(crate) fn for_role(&self, role: Role) -> &TrustVerifier {
+        match role {
+            Role::Server => &self.of_servers,
+            Role::Client => &self.of_clients,
+        }
+    }
+}
+
+impl Stores {
+    /// Returns the verifier that a handshake applies to a certificate presented in `role`.
+    pub(crate) fn verifier(&self, role: Role, weakness_log: &Arc<WeaknessLog>) -> TrustVerifier {
+        let verifier = self.trust.for_role(role);
+        verifier.with_crls_and_log(self.crls.clone(), weakness_log)
+    }
+}
+
+impl TlsConfigs {
+    pub(crate) fn build(
+        settings: &TlsContextSettings,
+        stores: Stores,
+        weakness_log: &Arc<WeaknessLog>,
+    ) -> Result<Self, LoadError> {
+        let provider = Arc::new(build_crypto_provider(&settings.suites));
+        let keys = Arc::clone(&stores.keys.server);
+        let client_keys = Arc::clone(stores.keys.for_role(Role::Client));
+        let trust = Arc::new(stores.verifier(Role::Server, weakness_log));
+        let server_trust = Arc::new(stores.verifier(Role::Client, weakness_log));
         let trusted = &trust.configured_certificates() | &server_trust.configured_certificates();
         let trusted = trusted.into_iter().map(CertificateDer::from);
-        let trusted = trusted.filter_map(CertificateInfo::from_der).collect();
+        let trusted = trusted
+            .filter_map(|der| CertificateInfo::from_der(&der))
+            .collect();
         let versions = to_rustls_versions(&settings.protocols);
 
         let client_verifier: Arc<dyn ClientCertVerifier> = server_trust;
@@ -250,9 +303,7 @@ impl TlsConfigs {
             server: Arc::new(server),
             client_verifier,
             client: Arc::new(client),
-            weaknesses,
-            crls,
-            keys: key_sets,
+            stores,
             trusted,
         })
     }

@@ -74,17 +74,21 @@ fn allows_role(leaf: &X509Certificate<'_>, role: Role) -> bool {
 pub(crate) struct KeySet(pub(crate) Vec<Arc<CertifiedKey>>);
 
 /// What a peer accepts.
-struct PeerRequest<'a> {
+pub(crate) struct PeerRequest<'a> {
     /// The signature schemes, in order of preference.
-    schemes: &'a [SignatureScheme],
+    pub(crate) schemes: &'a [SignatureScheme],
     /// The DER-encoded names of the trusted CAs. Empty if the peer has sent none.
-    authorities: &'a [&'a [u8]],
-    host: Option<&'a str>,
+    pub(crate) authorities: &'a [&'a [u8]],
+    pub(crate) host: Option<&'a str>,
 }
 
 impl KeySet {
     /// Returns the best entry, or the first of several that are equally good.
-    fn choose(&self, role: Role, request: &PeerRequest<'_>) -> Option<Arc<CertifiedKey>> {
+    pub(crate) fn choose(
+        &self,
+        role: Role,
+        request: &PeerRequest<'_>,
+    ) -> Option<Arc<CertifiedKey>> {
         if let [only] = &self.0[..] {
             return Some(Arc::clone(only));
         }

@@ -11,7 +11,9 @@ mod handshake;
 mod host;
 mod key_set;
 mod name;
+mod own_certificate;
 mod quorum;
+mod reload;
 mod settings;
 mod store;
 mod stream;
@@ -25,10 +27,12 @@ pub use context::{LoadError, TlsContext};
 pub use handshake::HandshakeError;
 pub use host::HostVerificationRules;
 pub use name::{certificate_expiry_ms, certificate_subject};
+pub use own_certificate::{CertificateCheck, CertificateFailure};
 pub use ox_secret::Secret;
 pub use quorum::{
     MemberHostNames, QuorumTls, TLS_HANDSHAKE_RECORD_TYPE, begins_with_tls, verify_peer_address,
 };
+pub use reload::{ReloadError, StoreReloader};
 pub use settings::{ClientAuth, TlsContextSettings};
 pub use store::{StoreError, StoreErrorKind, StoreFile, StoreKind, StorePassword};
 pub use stream::{MaybeTlsStream, StreamReader, StreamWriter};

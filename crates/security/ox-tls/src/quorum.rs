@@ -39,10 +39,20 @@ pub struct QuorumTls {
     /// Whether to also verify a peer's source address. If set, the host name that matches the
     /// peer's certificate must resolve to the source address.
     pub checks_source: bool,
+    /// The hosts of all members.
     pub hosts: MemberHostNames,
+    /// The hosts in this member's own `server.N` line.
+    pub own_hosts: MemberHostNames,
 }
 
-/// The hosts of all members of the current configuration, updated on reconfiguration.
+/// A certificate that does not name the expected host.
+pub(crate) struct HostMismatch {
+    expected: String,
+    /// The certificate is still accepted if one of these hosts resolves to the peer's address.
+    pub(crate) unless_resolved: Vec<String>,
+}
+
+/// Hosts of the current configuration, updated on reconfiguration.
 #[derive(Debug)]
 pub struct MemberHostNames(RwLock<Arc<[String]>>);
 
@@ -56,7 +66,7 @@ impl MemberHostNames {
         *self.0.write() = hosts.into_iter().collect();
     }
 
-    fn current_hosts(&self) -> Arc<[String]> {
+    pub(crate) fn current_hosts(&self) -> Arc<[String]> {
         Arc::clone(&self.0.read())
     }
 }
@@ -79,30 +89,9 @@ impl QuorumTls {
             && let Some(leaf) = certificates.first()
         {
             let from = stream.get_ref().0.peer_addr().map_err(HandshakeError::Io)?;
-            let (hosts, rules) = (
-                self.hosts.current_hosts(),
-                self.context.settings().host_rules,
-            );
             let ip = from.ip().to_canonical();
-            let named = hosts
-                .iter()
-                .filter(|host| host::matches_certificate(leaf, host, rules));
-            let named: Vec<_> = named.cloned().collect();
-            let matches_source_ip = host::matches_certificate(leaf, &ip.to_string(), rules);
-            if named.is_empty() {
-                if !(matches_source_ip
-                    && (self.accepts_joiners || any_host_resolves_to(&hosts, ip).await))
-                {
-                    return Err(host_mismatch_error(leaf, hosts.join(", ")));
-                }
-            } else if self.checks_source
-                && !matches_source_ip
-                && !any_host_resolves_to(&named, ip).await
-            {
-                return Err(host_mismatch_error(
-                    leaf,
-                    format!("its source address {ip}"),
-                ));
+            if let Some(mismatch) = self.find_client_host_mismatch(leaf, Some(ip)) {
+                mismatch.resolve(leaf, ip).await?;
             }
         }
         Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
@@ -133,16 +122,73 @@ impl QuorumTls {
             let certificates = stream.get_ref().1.peer_certificates();
             let leaf = certificates.and_then(<[_]>::first);
             let leaf = leaf.ok_or(HandshakeError::Plain)?;
-            let (ip, rules) = (to.ip().to_canonical(), self.context.settings().host_rules);
-            let is_verified = matches_any_host(leaf, hosts, rules)
-                || rules == HostVerificationRules::ZooKeeper
-                    && host::matches_certificate(leaf, &ip.to_string(), rules)
-                    && any_host_resolves_to(hosts, ip).await;
-            if !is_verified {
-                return Err(host_mismatch_error(leaf, hosts.join(", ")));
+            let ip = to.ip().to_canonical();
+            if let Some(mismatch) = self.find_server_host_mismatch(leaf, hosts, Some(ip)) {
+                mismatch.resolve(leaf, ip).await?;
             }
         }
         Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
+    }
+
+    /// Verifies the host of a peer that connects from `ip`.
+    pub(crate) fn find_client_host_mismatch(
+        &self,
+        leaf: &CertificateDer<'_>,
+        ip: Option<IpAddr>,
+    ) -> Option<HostMismatch> {
+        let rules = self.context.settings().host_rules;
+        let is_named = |host: &String| host::matches_certificate(leaf, host, rules);
+        let hosts = self.hosts.current_hosts();
+        let named: Vec<_> = hosts
+            .iter()
+            .filter(|host| is_named(host))
+            .cloned()
+            .collect();
+        let ip = ip.map(|ip| ip.to_string());
+        let names_ip = ip.as_ref().is_some_and(is_named);
+        if named.is_empty() {
+            let is_joiner = names_ip && self.accepts_joiners;
+            (!is_joiner).then(|| HostMismatch {
+                expected: hosts.join(", "),
+                unless_resolved: if names_ip { hosts.to_vec() } else { Vec::new() },
+            })
+        } else {
+            (self.checks_source && !names_ip).then(|| HostMismatch {
+                expected: format!("its source address {}", ip.unwrap_or_default()),
+                unless_resolved: named,
+            })
+        }
+    }
+
+    /// Verifies the host of a peer that is listed with `hosts`, and was reached at `ip`.
+    pub(crate) fn find_server_host_mismatch(
+        &self,
+        leaf: &CertificateDer<'_>,
+        hosts: &[String],
+        ip: Option<IpAddr>,
+    ) -> Option<HostMismatch> {
+        let rules = self.context.settings().host_rules;
+        let is_named = |host: &String| host::matches_certificate(leaf, host, rules);
+        if hosts.iter().any(is_named) {
+            return None;
+        }
+        let names_ip = rules == HostVerificationRules::ZooKeeper
+            && ip.is_some_and(|ip| is_named(&ip.to_string()));
+        Some(HostMismatch {
+            expected: hosts.join(", "),
+            unless_resolved: if names_ip { hosts.to_vec() } else { Vec::new() },
+        })
+    }
+}
+
+impl HostMismatch {
+    /// Fails unless a lookup shows that the certificate is for the peer at `ip` after all.
+    async fn resolve(self, leaf: &CertificateDer<'_>, ip: IpAddr) -> Result<(), HandshakeError> {
+        if any_host_resolves_to(&self.unless_resolved, ip).await {
+            Ok(())
+        } else {
+            Err(host_mismatch_error(leaf, self.expected))
+        }
     }
 }
 
@@ -160,16 +206,6 @@ pub async fn begins_with_tls(
         Ok(Err(error)) => Err(HandshakeError::Io(error)),
         Err(_) => Ok(false),
     }
-}
-
-fn matches_any_host(
-    leaf: &CertificateDer<'_>,
-    hosts: &[String],
-    rules: HostVerificationRules,
-) -> bool {
-    hosts
-        .iter()
-        .any(|host| host::matches_certificate(leaf, host, rules))
 }
 
 /// Returns whether any of the hosts resolves to `ip`. Reverse lookups are avoided because the owner

@@ -18,6 +18,7 @@ use x509_parser::prelude::X509Version;
 use x509_parser::time::ASN1Time;
 
 use crate::ClientAuth;
+use crate::key_set::Role;
 use crate::name::{self, CanonicalName};
 use crate::weak::{self, TrustBasis, WeaknessLog, describe_weaknesses};
 
@@ -31,7 +32,8 @@ mod policy;
 mod signature;
 
 pub(crate) use crl::CrlSet;
-use parsed_certificate::{CertificateUsage, ParsedCertificate, certificate_error};
+pub(crate) use parsed_certificate::ParsedCertificate;
+use parsed_certificate::certificate_error;
 use path::{MAX_CHAIN_LEN, PathSearch};
 use signature::PSS_KEY_SCHEMES;
 
@@ -45,11 +47,11 @@ pub(crate) enum WeakCertificatePolicy {
 }
 
 /// A certificate verifier backed by a set of trusted certificates.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TrustVerifier {
     /// The trusted CA certificates and their subjects, sorted with the latest expiry first so that
     /// a renewed CA certificate is preferred.
-    anchors: Vec<(CanonicalName, CertificateDer<'static>)>,
+    anchors: Arc<[(CanonicalName, CertificateDer<'static>)]>,
     /// The certificate revocation lists, or `None` if revocation is not checked.
     crls: Option<Arc<CrlSet>>,
     /// All trusted certificates. A peer that presents one of these as its own certificate is
@@ -120,12 +122,26 @@ impl TrustVerifier {
         })
     }
 
-    fn verify_chain(
+    /// Returns a copy that checks `crls`, and logs the weak certificates that it accepts to `log`.
+    pub(crate) fn with_crls_and_log(
+        &self,
+        crls: Option<Arc<CrlSet>>,
+        log: &Arc<WeaknessLog>,
+    ) -> Self {
+        let mut verifier = self.clone();
+        verifier.crls = crls;
+        if let WeakCertificatePolicy::Accepted(previous) = &mut verifier.weak {
+            *previous = Arc::clone(log);
+        }
+        verifier
+    }
+
+    pub(crate) fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediate_ders: &[CertificateDer<'_>],
         now: UnixTime,
-        usage: CertificateUsage,
+        usage: Role,
     ) -> Result<(), Error> {
         if MAX_CHAIN_LEN <= intermediate_ders.len() {
             let why = format!("the chain has more than {MAX_CHAIN_LEN} certificates");
@@ -155,7 +171,7 @@ impl TrustVerifier {
         &self,
         path: &[&ParsedCertificate<'_>],
         now: UnixTime,
-        usage: CertificateUsage,
+        usage: Role,
     ) -> Result<(), Error> {
         let now = i64::try_from(now.as_secs()).ok();
         let now = now.and_then(|now| ASN1Time::from_timestamp(now).ok());
@@ -171,7 +187,7 @@ impl TrustVerifier {
             };
             // Rejected as in the JDK: public CAs stopped issuing such signatures years ago.
             let is_distrusted = self.uses_system_cas
-                && usage == CertificateUsage::Server
+                && usage == Role::Server
                 && basis == TrustBasis::Signed
                 && weak::has_sha1_signature(&certificate.x509);
             match &self.weak {
@@ -224,7 +240,7 @@ impl TrustVerifier {
         })
     }
 
-    fn signature_schemes(&self) -> Vec<SignatureScheme> {
+    pub(crate) fn signature_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.handshakes.supported_schemes();
         schemes.extend(PSS_KEY_SCHEMES.map(|(scheme, ..)| scheme));
         schemes
@@ -274,7 +290,7 @@ impl ClientCertVerifier for TrustVerifier {
         above: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify_chain(own, above, now, CertificateUsage::Client)?;
+        self.verify_chain(own, above, now, Role::Client)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -310,7 +326,7 @@ impl ServerCertVerifier for TrustVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_chain(own, above, now, CertificateUsage::Server)?;
+        self.verify_chain(own, above, now, Role::Server)?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -104,17 +104,31 @@ pub(crate) fn has_sha1_signature(certificate: &X509Certificate<'_>) -> bool {
 
 /// Deduplicates warnings about weak certificates.
 #[derive(Debug, Default)]
-pub(crate) struct WeaknessLog(Mutex<BTreeSet<String>>);
+pub(crate) struct WeaknessLog {
+    logged: Mutex<BTreeSet<String>>,
+    is_muted: bool,
+}
 
 impl WeaknessLog {
+    /// Returns a log that discards all warnings, for verifying this server's own certificates.
+    pub(crate) fn muted() -> Self {
+        Self {
+            is_muted: true,
+            ..Self::default()
+        }
+    }
+
     #[cfg(test)]
     pub(crate) fn logged_weaknesses(&self) -> Vec<String> {
-        self.0.lock().iter().cloned().collect()
+        self.logged.lock().iter().cloned().collect()
     }
 
     /// Logs a warning about a weak certificate, unless the same warning was already logged.
     pub(crate) fn warn_once(&self, weakness: String) {
-        let mut weakness_log = self.0.lock();
+        if self.is_muted {
+            return;
+        }
+        let mut weakness_log = self.logged.lock();
         if weakness_log.contains(&weakness) || MAX_LOGGED_WEAKNESSES <= weakness_log.len() {
             return;
         }

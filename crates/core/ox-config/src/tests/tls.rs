@@ -279,6 +279,18 @@ fn hostname_verification_is_enabled_unless_turned_off() {
 }
 
 #[test]
+fn own_certificate_from_an_untrusted_ca_is_a_warning() {
+    let trust = format!("ssl.quorum.trustStore.location={STORES_DIR}/sec1.pem");
+    let config = member_with_host("127.0.0.1", &trust).expect_config();
+    let warnings = config.warnings.iter();
+    let found: Vec<_> = warnings
+        .filter(|warning| warning.to_string().contains("no path to the trust store"))
+        .map(|warning| warning.kind)
+        .collect();
+    assert_eq!(found, [WarningKind::Certificate]);
+}
+
+#[test]
 fn new_members_are_accepted_only_with_reconfiguration_and_default_verification() {
     for (more, expected) in [
         ("", false),

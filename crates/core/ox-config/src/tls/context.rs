@@ -26,6 +26,18 @@ pub(super) fn read_tls_settings(
     refuse_weak: bool,
     enabled_by: Option<Key>,
 ) -> Option<ox_tls::TlsContextSettings> {
+    let settings = parse_tls_settings(reader, profile, refuse_weak, enabled_by)?;
+    load_stores(reader, &profile.keys, &settings)?;
+    Some(settings)
+}
+
+/// Like [`read_tls_settings`], but opens no store.
+pub(super) fn parse_tls_settings(
+    reader: &mut ConfigReader,
+    profile: &ListenerTlsProfile,
+    refuse_weak: bool,
+    enabled_by: Option<Key>,
+) -> Option<ox_tls::TlsContextSettings> {
     let keys = &profile.keys;
     let is_on = enabled_by.is_some();
     let problems = reader.problems.len();
@@ -89,9 +101,15 @@ pub(super) fn read_tls_settings(
         refuse_weak,
         reload,
     };
-    if problems < reader.problems.len() {
-        return None;
-    }
+    (reader.problems.len() == problems).then_some(settings)
+}
+
+/// Loads the stores, and warns about their contents. Returns `None` after reporting an error.
+pub(super) fn load_stores(
+    reader: &mut ConfigReader,
+    keys: &TlsKeyNames,
+    settings: &ox_tls::TlsContextSettings,
+) -> Option<ox_tls::TlsContext> {
     for path in settings.file_paths() {
         reader.files.record(path);
     }
@@ -107,7 +125,7 @@ pub(super) fn read_tls_settings(
                 reader.warn_about_key(keys.crl_location, text);
                 reader.classify_warning(WarningKind::Certificate);
             }
-            return Some(settings);
+            return Some(context);
         }
         Err(error) => error,
     };

@@ -15,7 +15,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_config::{EnsembleSettings, KnownHosts};
+use ox_config::{EnsembleSettings, KnownHosts, member_hosts};
 use ox_proto::{
     Endpoint, EnsembleConfig, EnsembleMember, Notification, PacketType, PeerAddress, ServerId, Zxid,
 };
@@ -35,7 +35,6 @@ use crate::context::ServerContext;
 use crate::error::PortError;
 use crate::events::{Event, EventKind, EventRecord};
 use crate::link_traffic::{LinkTrafficStats, ObserverReport};
-use crate::security::member_hosts;
 use crate::settings;
 use crate::storage::ServerStorage;
 use address_file::AddressFileWriter;
@@ -511,8 +510,9 @@ impl QuorumTransport {
             last_seen: Some(Arc::clone(&last_seen)),
         });
         if let Some(tls) = &self.tls {
-            tls.hosts
-                .set_hosts(member_hosts([Some(&*committed), Some(&*last_seen)]));
+            let members = committed.members.values().chain(last_seen.members.values());
+            tls.hosts.set_hosts(member_hosts(members));
+            tls.own_hosts.set_hosts(member_hosts(&now));
         }
         (self.config, self.last_seen) = (committed, last_seen);
         let Some(now) = now else {

@@ -3,14 +3,12 @@
 pub(crate) mod tls_acceptor;
 pub(crate) mod tls_reload;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ox_config::{Config, KnownHosts, QuorumSasl};
-use ox_proto::EnsembleConfig;
+use ox_config::{Config, QuorumSasl};
 use ox_replica::AuthSettings;
 use ox_sasl::Nonce;
-use ox_tls::{LoadError, MemberHostNames, QuorumTls, TlsContext};
+use ox_tls::{LoadError, QuorumTls, TlsContext};
 use ox_zab_net::QuorumAuth;
 
 use crate::audit::AuditLog;
@@ -99,18 +97,8 @@ fn load_quorum_tls(config: &Config) -> Result<Option<Arc<QuorumTls>>, LoadError>
     let (Some(tls), Some(ensemble)) = (&config.tls.quorum, &config.ensemble) else {
         return Ok(None);
     };
-    let reconfig = ensemble.reconfig.as_ref();
-    let proposed = reconfig.and_then(|reconfig| reconfig.proposed.as_ref());
-    let members = KnownHosts::read(ensemble).resolve(&ensemble.members);
-    Ok(Some(Arc::new(QuorumTls {
-        context: Arc::new(TlsContext::load(tls.settings.clone())?),
-        connects_with_tls: tls.connects_with_tls,
-        accepts_plaintext: tls.accepts_plaintext,
-        detection: tls.detection,
-        accepts_joiners: tls.accepts_joiners,
-        checks_source: tls.checks_source,
-        hosts: MemberHostNames::new(member_hosts([Some(&members), proposed])),
-    })))
+    let context = TlsContext::load(tls.settings.clone())?;
+    Ok(Some(Arc::new(tls.to_policy(context, ensemble))))
 }
 
 /// Returns the TLS context whose trust store verifies x509 identities. The system's root CAs are
@@ -125,33 +113,4 @@ fn x509_trust_context(
         (None, None) => return Ok(None),
     };
     Ok(context.settings().trust_store.is_some().then_some(context))
-}
-
-/// Returns the hosts of all members of the given configurations.
-pub(crate) fn member_hosts<'a>(
-    configs: impl IntoIterator<Item = Option<&'a EnsembleConfig>>,
-) -> impl Iterator<Item = String> {
-    let members = configs.into_iter().flatten();
-    let members = members.flat_map(|config| config.members.values());
-    let addresses = members.flat_map(|member| &member.addresses);
-    let hosts: BTreeSet<_> = addresses.map(|address| address.host.clone()).collect();
-    hosts.into_iter()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hosts_include_active_and_proposed_members() {
-        let config = |text| EnsembleConfig::parse(text).unwrap();
-        let committed = config("server.1=a:1:2|b:1:2\nserver.2=c:1:2:observer");
-        let proposed = config("server.1=a:1:2\nserver.3=d:1:2");
-        let found: Vec<_> = member_hosts([Some(&committed), Some(&proposed)]).collect();
-        assert_eq!(found, ["a", "b", "c", "d"]);
-        assert_eq!(
-            member_hosts([Some(&proposed), None]).collect::<Vec<_>>(),
-            ["a", "d"]
-        );
-    }
 }

@@ -12,10 +12,11 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::{
     ClientAuth, HandshakeError, HostVerificationRules, MaybeTlsStream, MemberHostNames, QuorumTls,
-    Secret, StoreFile, StoreKind, StorePassword, TlsVersion,
+    Secret, StoreFile, StoreKind, StorePassword, StoreReloader, TlsVersion,
 };
 
 mod key_choice;
+mod renewal;
 mod revocation;
 mod weak;
 
@@ -106,6 +107,7 @@ fn new_quorum_tls(settings: TlsContextSettings, hosts: &[&str]) -> QuorumTls {
         accepts_joiners: false,
         checks_source: false,
         hosts: MemberHostNames::new(hosts.iter().map(|&host| host.to_owned())),
+        own_hosts: MemberHostNames::new(["localhost".to_owned()]),
     }
 }
 
@@ -413,18 +415,7 @@ async fn missing_client_certificate_is_accepted_unless_required() {
         let mut config = (*anonymous.context.client_config()).clone();
         config.client_auth_cert_resolver = Arc::new(NoCertificate);
         let context = TlsContext::load(settings.clone()).unwrap();
-        let server = context.server_config();
-        let client = Arc::new(config);
-        let client_verifier = Arc::clone(&context.state.lock().configs.client_verifier);
-        context.state.lock().configs = Arc::new(TlsConfigs {
-            keys: Vec::new(),
-            trusted: Vec::new(),
-            server,
-            client,
-            client_verifier,
-            weaknesses: Vec::new(),
-            crls: None,
-        });
+        Arc::get_mut(&mut context.configs.lock()).unwrap().client = Arc::new(config);
         anonymous.context = Arc::new(context);
         let (_, accepted) = run_handshake(&anonymous, &["localhost"], &acceptor).await;
         if gets_in {
@@ -544,15 +535,16 @@ async fn changed_stores_are_reloaded_and_invalid_ones_ignored() {
     let path = authority.issue_certificate("own.pem", |_| {});
     let dialer = new_quorum_tls(authority.settings_with_key(path.clone()), &["localhost"]);
     let acceptor = new_quorum_tls(authority.settings_with_key(path.clone()), &["localhost"]);
-    assert!(!acceptor.context.reload_stores(false).unwrap());
+    let mut reloader = StoreReloader::new(Arc::clone(&acceptor.context));
+    assert!(!reloader.reload(false).unwrap());
     authority.issue_certificate("own.pem", |params| {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params
             .distinguished_name
             .push(DnType::CommonName, "renewed");
     });
-    assert!(acceptor.context.reload_stores(false).unwrap());
-    assert!(!acceptor.context.reload_stores(false).unwrap());
+    assert!(reloader.reload(false).unwrap());
+    assert!(!reloader.reload(false).unwrap());
     let MaybeTlsStream::Tls(stream) = run_handshake(&dialer, &["localhost"], &acceptor)
         .await
         .0
@@ -564,16 +556,16 @@ async fn changed_stores_are_reloaded_and_invalid_ones_ignored() {
     assert_eq!(crate::certificate_subject(&shown[0]).unwrap(), "CN=renewed");
 
     fs::write(&path, "-----BEGIN").unwrap();
-    acceptor.context.reload_stores(false).unwrap_err();
+    reloader.reload(false).unwrap_err();
     assert!(
-        !acceptor.context.reload_stores(false).unwrap(),
+        !reloader.reload(false).unwrap(),
         "the error is reported once"
     );
     run_handshake(&dialer, &["localhost"], &acceptor)
         .await
         .0
         .unwrap();
-    acceptor.context.reload_stores(true).unwrap_err();
+    reloader.reload(true).unwrap_err();
 }
 
 #[test]

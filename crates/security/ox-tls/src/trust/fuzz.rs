@@ -6,9 +6,10 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::asn1_rs::{Any, FromDer};
 
 use super::crl::CrlSet;
-use super::parsed_certificate::{CertificateUsage, ParsedCertificate};
+use super::parsed_certificate::ParsedCertificate;
 use super::{path, signature};
 use crate::host::{self, HostVerificationRules};
+use crate::key_set::Role;
 use crate::store;
 
 /// The fixed time at which certificates are validated (2030-01-01), as a duration since the Unix
@@ -35,7 +36,7 @@ pub fn fuzz_certificates(bytes: &[u8]) {
     let crls = CrlSet::parse(lists).ok();
     let now = UnixTime::since_unix_epoch(VALIDATION_TIME);
     let path: Vec<_> = certificates.iter().collect();
-    for usage in [CertificateUsage::Client, CertificateUsage::Server] {
+    for usage in [Role::Client, Role::Server] {
         drop(path::validate_path(&path, crls.as_ref(), now, usage));
     }
     if let [leaf, issuer, ..] = &certificates[..] {

@@ -14,6 +14,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Version};
 use x509_parser::time::ASN1Time;
 
+use crate::key_set::Role;
 use crate::name::{self, CanonicalName};
 use crate::weak;
 
@@ -41,13 +42,6 @@ const SERVER_GATED_CRYPTO_OIDS: [&str; 2] = ["1.3.6.1.4.1.311.10.3.3", "2.16.840
 /// formatting one takes quadratic time.
 const MAX_OID_LEN: usize = 4096;
 
-/// The TLS role, client or server, in which a certificate is presented.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CertificateUsage {
-    Server,
-    Client,
-}
-
 /// A certificate rejection reason for which rustls has no error variant.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -57,14 +51,14 @@ pub(super) fn certificate_error(reason: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(CertificateRejection(reason)))).into()
 }
 
-pub(super) struct ParsedCertificate<'a> {
+pub(crate) struct ParsedCertificate<'a> {
     pub(super) x509: X509Certificate<'a>,
     pub(super) subject: CanonicalName,
     pub(super) issuer: CanonicalName,
 }
 
 impl<'a> ParsedCertificate<'a> {
-    pub(super) fn new(der: &'a [u8]) -> Result<Self, Error> {
+    pub(crate) fn new(der: &'a [u8]) -> Result<Self, Error> {
         let Ok(([], x509)) = X509Certificate::from_der(der) else {
             return Err(CertificateError::BadEncoding.into());
         };
@@ -156,7 +150,7 @@ impl<'a> ParsedCertificate<'a> {
         }
     }
 
-    fn check_validity_period(&self, time: UnixTime) -> Result<(), Error> {
+    pub(crate) fn check_validity_period(&self, time: UnixTime) -> Result<(), Error> {
         let validity = self.x509.validity();
         let (not_before, not_after) = (
             to_unix_time(validity.not_before),
@@ -189,19 +183,19 @@ impl<'a> ParsedCertificate<'a> {
 
     /// Checks that the peer's leaf certificate may be used in the TLS role (client or server) given
     /// by `usage`.
-    pub(super) fn check_usage(&self, usage: CertificateUsage) -> Result<(), Error> {
+    pub(crate) fn check_usage(&self, usage: Role) -> Result<(), Error> {
         for extension in self.parsed_extensions() {
             let missing = match (extension, usage) {
                 // Every supported key exchange authenticates by a signature.
                 (ParsedExtension::KeyUsage(key), _) if !key.digital_signature() => {
                     "key usage digitalSignature"
                 }
-                (ParsedExtension::ExtendedKeyUsage(key), CertificateUsage::Client)
+                (ParsedExtension::ExtendedKeyUsage(key), Role::Client)
                     if !(key.any || key.client_auth) =>
                 {
                     "extended key usage clientAuth"
                 }
-                (ParsedExtension::ExtendedKeyUsage(key), CertificateUsage::Server) => {
+                (ParsedExtension::ExtendedKeyUsage(key), Role::Server) => {
                     let mut other = key.other.iter().map(|id| id.to_id_string());
                     if key.any
                         || key.server_auth
@@ -211,14 +205,10 @@ impl<'a> ParsedCertificate<'a> {
                     }
                     "extended key usage serverAuth"
                 }
-                (ParsedExtension::NSCertType(kind), CertificateUsage::Client)
-                    if !kind.ssl_client() =>
-                {
+                (ParsedExtension::NSCertType(kind), Role::Client) if !kind.ssl_client() => {
                     "nsCertType client"
                 }
-                (ParsedExtension::NSCertType(kind), CertificateUsage::Server)
-                    if !kind.ssl_server() =>
-                {
+                (ParsedExtension::NSCertType(kind), Role::Server) if !kind.ssl_server() => {
                     "nsCertType server"
                 }
                 _ => continue,

@@ -7,8 +7,9 @@ use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, Error};
 
 use super::crl::CrlSet;
-use super::parsed_certificate::{CertificateUsage, ParsedCertificate, certificate_error};
+use super::parsed_certificate::{ParsedCertificate, certificate_error};
 use super::{constraints, policy, signature};
+use crate::key_set::Role;
 
 /// The maximum number of certificates a peer may send (`jdk.tls.maxCertificateChainLength`).
 pub(super) const MAX_CHAIN_LEN: usize = 10;
@@ -23,7 +24,7 @@ pub(super) struct PathSearch<'s, 'a> {
     intermediates: &'s [ParsedCertificate<'a>],
     crls: Option<&'s CrlSet>,
     now: UnixTime,
-    usage: CertificateUsage,
+    usage: Role,
     signatures: usize,
     /// The error from the first path that reached a trust anchor but failed validation.
     invalid: Option<Error>,
@@ -37,7 +38,7 @@ impl<'s, 'a> PathSearch<'s, 'a> {
         intermediates: &'s [ParsedCertificate<'a>],
         crls: Option<&'s CrlSet>,
         now: UnixTime,
-        usage: CertificateUsage,
+        usage: Role,
     ) -> Self {
         Self {
             anchors,
@@ -118,7 +119,7 @@ pub(super) fn validate_path(
     path: &[&ParsedCertificate<'_>],
     crls: Option<&CrlSet>,
     now: UnixTime,
-    usage: CertificateUsage,
+    usage: Role,
 ) -> Result<(), Error> {
     let [leaf, intermediates @ .., _anchor] = path else {
         return Err(CertificateError::UnknownIssuer.into());

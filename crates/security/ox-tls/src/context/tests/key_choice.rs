@@ -143,7 +143,11 @@ async fn renewed_entry_is_used_and_reported_after_a_reload() {
         &authority,
         &[&expired, &issue(&authority, "renewed", |_| {})],
     );
-    assert!(tls.context.reload_stores(false).unwrap());
+    assert!(
+        StoreReloader::new(Arc::clone(&tls.context))
+            .reload(false)
+            .unwrap()
+    );
     assert_eq!(presented_subjects(&tls).await, ["CN=renewed"; 2]);
     assert_eq!(tls.context.certificate_weaknesses(), [""; 0]);
     let reported = CertificateInfo::load_chain(&store).unwrap();

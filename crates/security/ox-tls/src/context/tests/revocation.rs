@@ -10,7 +10,7 @@ use super::*;
 const ONE_DAY: Duration = Duration::from_secs(86_400);
 
 /// Returns a PEM-encoded CRL that revokes the certificate with serial number 7.
-fn issue_crl(
+pub(super) fn issue_crl(
     issuer_ca: &TestCa,
     modify: impl FnOnce(&mut CertificateRevocationListParams),
 ) -> String {
@@ -130,5 +130,9 @@ async fn inbound_and_outbound_connections_use_separate_stores() {
     let (_, accepted) = run_handshake(&shared, &["localhost"], &separate).await;
     assert_fails_with(accepted, "UnknownIssuer");
     clients.issue_certificate("client.pem", |_| {});
-    assert!(separate.context.reload_stores(false).unwrap());
+    assert!(
+        StoreReloader::for_quorum(Arc::new(separate))
+            .reload(false)
+            .unwrap()
+    );
 }
