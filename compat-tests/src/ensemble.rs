@@ -32,6 +32,7 @@ use crate::faults::network::VirtualNetwork;
 use crate::mntr::parse_mntr_metric;
 use crate::output::Capture as _;
 use crate::ports::MemberPorts;
+use crate::programs::oxkeeper_command;
 use crate::server::{Server, ServerKind, ServerSetup, StartupFailure};
 use crate::suite::SkipReason;
 use crate::tree::{self, ZnodeState};
@@ -413,9 +414,34 @@ impl Ensemble {
     }
 
     /// Returns a metric of a member, or `None` if it does not report it. `name` omits the prefix `zk_`.
+    /// While the member is not serving, its data state and cluster ID come from the cluster status.
     #[track_caller]
     pub fn metric<T: FromStr>(&self, sid: ServerId, name: &str) -> Option<T> {
-        parse_mntr_metric(&self.send_four_letter_word(sid, "mntr"), name)
+        let mntr = self.send_four_letter_word(sid, "mntr");
+        parse_mntr_metric(&mntr, name).or_else(|| {
+            let field = match name {
+                _ if !mntr.contains("not currently serving") => return None,
+                "data_state" => "state",
+                "data_state_reason" => "reason",
+                "cluster_id" => "cluster_id",
+                _ => return None,
+            };
+            self.query_own_status(sid)?["data_state"][field]
+                .as_str()?
+                .parse()
+                .ok()
+        })
+    }
+
+    /// Returns a member's own entry in `cluster status --json`.
+    fn query_own_status(&self, sid: ServerId) -> Option<serde_json::Value> {
+        let address = self.client_address(sid).to_string();
+        let output = oxkeeper_command(&["cluster", "status", &address, "--json", "--data-dir"])
+            .arg(self.data_dir(sid).parent()?)
+            .capture();
+        let status: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
+        let mut members = status["members"].as_array()?.iter();
+        members.find(|member| member["id"] == sid).cloned()
     }
 
     /// Returns the role that a member reports, or `None` if it is not serving or is read-only.

@@ -154,8 +154,7 @@ fn fenced_member_is_unsafe_until_repaired() -> Result<(), SkipReason> {
     fs::write(data.join("oxkeeper.meta"), "corrupt").expect("write the file");
     ensemble.start(1)?;
     wait_for("the member to be fenced", || {
-        let status = ensemble.send_four_letter_word(1, "mntr");
-        status.contains("fenced").then_some(())
+        (ensemble.metric::<String>(1, "data_state")? == "fenced").then_some(())
     });
     ensemble.stop(1);
     let text = assert_unsafe(&setup, "data state is fenced");

@@ -284,12 +284,10 @@ fn check_not_serving(ensemble: &Ensemble, sid: ServerId) {
             "{word}"
         );
     }
-    // Oxkeeper adds its recovery state.
-    let mntr = ensemble.send_four_letter_word(sid, "mntr");
-    let added = mntr.strip_prefix(NOT_SERVING_RESPONSE).expect(&mntr);
-    let is_state =
-        |line: &str| line.starts_with("zk_data_state") || line.starts_with("zk_cluster_id");
-    assert!(added.lines().all(is_state), "{mntr}");
+    assert_eq!(
+        ensemble.send_four_letter_word(sid, "mntr"),
+        NOT_SERVING_RESPONSE
+    );
     assert_eq!(
         ensemble.send_four_letter_word(sid, "hash"),
         NOT_SERVING_RESPONSE.trim_end()

@@ -154,8 +154,7 @@ pub(super) fn fenced_member_restarts_but_is_not_rolled_back() -> Result<(), Skip
             member.start(true)?;
             member.server().wait_for_log("binding to port");
             wait_for("the member to be fenced", || {
-                let mntr = member.server().four_letter_word("mntr").ok()?;
-                mntr.find("zk_data_state\tfenced")
+                member.run_tool(&["status"]).1.find("Data state: fenced")
             });
             member.signal_stop();
         }

@@ -351,7 +351,7 @@ impl RunbookCluster {
         self.ensemble.read_log(sid).contains(RECOVER_COMMAND)
     }
 
-    /// Returns the reason why a started member is not serving, as reported by `mntr`.
+    /// Returns the reason why a started member is not serving.
     pub(crate) fn refusal_reason(&self, sid: ServerId) -> String {
         let reason = self.ensemble.metric(sid, "data_state_reason");
         reason.unwrap_or_else(|| "no response".to_owned())

@@ -1,4 +1,4 @@
-//! The recovery state and cluster ID, which are reported even while a member is not serving.
+//! The recovery state and cluster ID. Only Prometheus gets them while a member is not serving.
 
 use ox_zab::DataStateReport;
 

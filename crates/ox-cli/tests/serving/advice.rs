@@ -162,6 +162,10 @@ fn status_reports_that_a_fenced_member_is_running() {
     });
     assert_mentions(&text, &["is running, but", "explain ID-1"]);
     assert!(text.contains("It is probably not running."), "{text}");
+    assert_eq!(
+        home.run("four-letter-word 1.cfg mntr", 0).trim(),
+        "This ZooKeeper instance is not currently serving requests"
+    );
 }
 
 #[test]

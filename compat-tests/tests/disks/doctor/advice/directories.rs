@@ -67,8 +67,8 @@ fn move_leftover_logs(incident: &mut Incident) -> Outcome {
 fn assert_has_own_writes(incident: &mut Incident, znode: &str) -> Outcome {
     incident.ensemble.start(1)?;
     wait_for("the member to report a healthy state", || {
-        let mntr = incident.shell("oxkeeper four-letter-word zoo.cfg mntr || true");
-        mntr.text().contains("zk_data_state\thealthy").then_some(())
+        let status = incident.shell("oxkeeper status zoo.cfg || true");
+        status.text().contains("Data state: healthy").then_some(())
     });
     incident.shell(&format!("oxkeeper export zoo.cfg {znode}"));
     Ok(())

@@ -142,13 +142,8 @@ async fn build_response(
                 Some(_) => clickhouse::format_mntr_response,
                 None => monitor::format_mntr_response,
             };
-            let values = match mode {
-                Some(mode) => format(
-                    &reports::server_report(context, &status, mode),
-                    &context.metrics,
-                ),
-                None => four_letter_command.not_serving_response().to_owned(),
-            };
+            let report = reports::server_report(context, &status, serving?);
+            let values = format(&report, &context.metrics);
             if context.current_config().extensions().mntr_data_state {
                 values + &data_state::format_mntr_lines(&status.data)
             } else {

@@ -20,6 +20,7 @@ use super::disclosure::HiddenFields;
 use super::events::{MemberRecord, find_last_election, read_own_elections};
 use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
+use super::status::DataStatus;
 use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
 use crate::address::{console_url, is_wildcard, reachable_address};
 
@@ -209,6 +210,11 @@ impl ClusterService {
         if matches!(state, "recovering" | "fenced") {
             status.add_data_fault(state, reason);
         }
+        status.data_state = server.serving_mode().is_none().then(|| DataStatus {
+            state: state.to_owned(),
+            reason: reason.to_owned(),
+            cluster_id: server.data.cluster.to_string(),
+        });
         if status.voter && self.is_uninitialized(&server).await {
             status.mark_as_uninitialized();
         }

@@ -130,6 +130,17 @@ pub struct MemberStatus {
     /// Names the absent voters that the election waits for, because another voter has lost its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub election_wait: Option<String>,
+    /// Present if the member is not serving, because its `mntr` then has no keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_state: Option<DataStatus>,
+}
+
+/// The data state and cluster ID of a member, as `mntr` reports them while it is serving.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataStatus {
+    pub state: String,
+    pub reason: String,
+    pub cluster_id: String,
 }
 
 /// The data state of a member that is fenced or recovering.

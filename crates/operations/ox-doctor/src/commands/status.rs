@@ -7,22 +7,30 @@
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
+use ox_admin::cluster::{ClusterStatus, Command};
+use ox_cluster::target::{Target, TargetArgs};
 use ox_command::access::{self, ClientOptions, TargetKind};
 use ox_command::four_letter_word::{query, select_server};
 use ox_command::output::write_json_line;
+use ox_command::session::block_on;
 use ox_command::srvr::{Mode, SrvrResponse};
 use ox_command::text::escape_for_display;
 use ox_config::ConnectionPurpose;
 use ox_proto::Endpoint;
 use ox_tls::TlsClient;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::ensemble::ReportedState;
 
 const NO_PORT_MESSAGE: &str =
     "Unable to find either secure or unsecure client port in any configs. Terminating.";
 const NO_RESPONSE_MESSAGE: &str = "Error contacting service. It is probably not running.";
+
+/// The time limit for the cluster status. A member waits up to 3 s for the others.
+const CLUSTER_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The message that Apache ZooKeeper would print, and the cause.
 type Failure = (&'static str, String);
@@ -54,7 +62,9 @@ pub fn run(arguments: &StatusArgs) -> ExitCode {
             );
         }
         server = Some(endpoint.to_string());
-        query_server_mode(&endpoint, tls.as_ref())
+        query_server_mode(&endpoint, tls.as_ref(), || {
+            fetch_data_state(&target, &endpoint, &arguments.client)
+        })
     });
     // The cause comes first, because monitoring scripts read the last line of both streams.
     if let Err((_, reason)) = &mode {
@@ -103,8 +113,30 @@ fn resolve_server(
     load_tls(sources).map(|tls| (endpoint, tls))
 }
 
-/// Returns the mode in the server's `srvr` response.
-fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Mode, Failure> {
+/// Reads a member's data state from its cluster status, with its token if `target` is its `zoo.cfg`.
+fn fetch_data_state(
+    target: &str,
+    server: &Endpoint,
+    options: &ClientOptions,
+) -> Option<ReportedState> {
+    let member = if TargetKind::of(target) == TargetKind::Servers {
+        server.to_string()
+    } else {
+        target.to_owned()
+    };
+    let member = Target::resolve(&TargetArgs::new(member, options.clone())).ok()?;
+    let request = async { timeout(CLUSTER_STATUS_TIMEOUT, member.execute(&Command::Status)).await };
+    let status: ClusterStatus = block_on(request).ok()?.ok()?.ok()?;
+    ReportedState::of_reporter(&status)
+}
+
+/// Returns the mode in the server's `srvr` response, and prints its data state. `fetch_state`
+/// provides that of a member that is not serving, whose `mntr` has no keys.
+fn query_server_mode(
+    server: &Endpoint,
+    tls: Option<&TlsClient>,
+    fetch_state: impl FnOnce() -> Option<ReportedState>,
+) -> Result<Mode, Failure> {
     let response = query(server, "srvr", tls).map_err(|error| {
         let advice = if tls.is_some() && error.kind() != ErrorKind::ConnectionRefused {
             "\nThe port requires TLS. If the server does not accept its own certificate \
@@ -116,7 +148,11 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Mode,
         (NO_RESPONSE_MESSAGE, format!("{server}: {error}{advice}"))
     })?;
     let data = query(server, "mntr", tls).ok();
-    let data = data.and_then(|text| ReportedState::parse(&text));
+    let mut data = data.and_then(|text| ReportedState::parse(&text));
+    let srvr = SrvrResponse::parse(&response);
+    if data.is_none() && srvr.is_not_serving {
+        data = fetch_state();
+    }
     if let Some(data) = &data {
         // Scripts parse standard output, so it must match Apache ZooKeeper's script.
         let _ = writeln!(
@@ -125,7 +161,6 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Mode,
             escape_for_display(&data.to_string())
         );
     }
-    let srvr = SrvrResponse::parse(&response);
     srvr.mode.ok_or_else(|| {
         let said = response.lines().next().unwrap_or("nothing").escape_debug();
         let verb = if srvr.is_not_serving {
@@ -136,8 +171,8 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Mode,
         let advice = match data.map(|data| data.fault_id()) {
             Some(Some(id)) => format!("\nFor what to do, run: oxkeeper doctor explain {id}"),
             None if srvr.is_not_serving => {
-                "\nTo see its data state, add mntr to 4lw.commands.whitelist, and leave \
-                 4lw.mntr.dataState enabled."
+                "\nTo see the data state of an Oxkeeper member, pass its zoo.cfg on its host, as \
+                 the server's user."
                     .to_owned()
             }
             _ => String::new(),

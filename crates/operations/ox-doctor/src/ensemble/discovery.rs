@@ -9,7 +9,7 @@ use ox_command::survey::client_address;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 
 use super::file_settings::FileSettings;
-use super::member::{QueriedMember, ReportedState};
+use super::member::{QueriedMember, QueryError, ReportedState};
 use super::transport::Network;
 
 /// A server that the user has named by its address or its `zoo.cfg`.
@@ -93,14 +93,8 @@ impl DiscoveredEnsemble {
             .iter_mut()
             .filter(|member| member.data.is_none())
         {
-            let fault = member
-                .id
-                .and_then(|id| ensemble.views.get(&id)?.data_fault.clone());
-            member.data = fault.map(|fault| ReportedState {
-                state: fault.state,
-                reason: fault.reason,
-                cluster: "unknown".to_owned(),
-            });
+            let view = member.id.and_then(|id| ensemble.views.get(&id));
+            member.data = view.and_then(ReportedState::from_status);
         }
         ensemble.members.sort_by_key(|member| member.id);
         ensemble
@@ -166,6 +160,14 @@ impl DiscoveredEnsemble {
             let (id, is_guess) = places[&member.at];
             member.is_guess = is_guess;
             member.id = member.id.or(Some(id));
+            // The named servers may run Apache ZooKeeper, or be cut off from this member.
+            if member.srvr == Err(QueryError::NotServing)
+                && member.data.is_none()
+                && !self.views.contains_key(&id)
+                && let Ok(view) = network.fetch_view(&member.at)
+            {
+                member.data = ReportedState::of_reporter(&view);
+            }
             self.members.push(member);
         }
     }

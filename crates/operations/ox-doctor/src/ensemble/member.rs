@@ -7,7 +7,7 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::str::FromStr;
 
-use ox_admin::cluster::MemberDiagnostics;
+use ox_admin::cluster::{ClusterStatus, MemberDiagnostics, MemberStatus};
 use ox_command::srvr::{Mode, SrvrResponse};
 use ox_command::survey::{conf_value, membership_in_conf, parse_digests, parse_membership};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
@@ -18,7 +18,7 @@ use crate::id::Id;
 /// The connection count above which the expensive `cons` command is not sent to a server.
 const MAX_CONNECTIONS_TO_LIST: f64 = 5000.0;
 
-/// The recovery state that an Oxkeeper server reports in `mntr`.
+/// The recovery state that an Oxkeeper server reports in `mntr` or in the cluster status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReportedState {
     pub state: String,
@@ -28,7 +28,8 @@ pub(crate) struct ReportedState {
 
 impl ReportedState {
     /// Parses the recovery state from an `mntr` response. Returns `None` if the response does not
-    /// include it, as is the case with Apache ZooKeeper.
+    /// include it, as is the case with Apache ZooKeeper. Up to release 0.8, a member that is not
+    /// serving includes it too.
     pub(crate) fn parse(mntr: &str) -> Option<Self> {
         let value = |key| {
             let mut pairs = mntr.lines().filter_map(|line| line.split_once('\t'));
@@ -39,6 +40,30 @@ impl ReportedState {
             reason: value("zk_data_state_reason")?,
             cluster: value("zk_cluster_id")?,
         })
+    }
+
+    /// Returns the recovery state in a member's entry of the cluster status, if the caller may see it.
+    pub(crate) fn from_status(member: &MemberStatus) -> Option<Self> {
+        if let Some(data) = member.data_state.clone() {
+            return Some(Self {
+                state: data.state,
+                reason: data.reason,
+                cluster: data.cluster_id,
+            });
+        }
+        // Release 0.8 reports only a fault.
+        let fault = member.data_fault.clone()?;
+        Some(Self {
+            state: fault.state,
+            reason: fault.reason,
+            cluster: "unknown".to_owned(),
+        })
+    }
+
+    /// Returns the recovery state of the member that has provided `status`.
+    pub(crate) fn of_reporter(status: &ClusterStatus) -> Option<Self> {
+        let mut members = status.members.iter();
+        Self::from_status(members.find(|member| member.id == status.reported_by)?)
     }
 
     /// Returns the ID of the fault that this recovery state indicates, or `None` if the state is
@@ -79,10 +104,9 @@ pub(super) struct QueriedMember {
     /// The response to `gtmk`. This harmless command is rarely whitelisted by name, so a successful
     /// response suggests that the whitelist is `*`.
     pub(super) gtmk: CommandResponse,
-    /// The recovery state of the server's data, which an Oxkeeper server reports in `mntr` even
-    /// while it is not serving.
+    /// The recovery state of an Oxkeeper server's data.
     pub(super) data: Option<ReportedState>,
-    /// A server that is not serving reveals its implementation only if `mntr` is whitelisted.
+    /// The four-letter words of a server that is not serving do not reveal its implementation.
     pub(super) may_be_oxkeeper: bool,
     /// The membership that this server reports.
     pub(super) config: Option<EnsembleConfig>,
@@ -151,8 +175,10 @@ impl QueriedMember {
             mntr
         };
         let data = data.and_then(|text| ReportedState::parse(&text));
-        let may_be_oxkeeper =
-            is_mntr_blocked || data.is_some() || srvr.as_ref().is_ok_and(SrvrResponse::is_oxkeeper);
+        let may_be_oxkeeper = is_mntr_blocked
+            || data.is_some()
+            || srvr == Err(QueryError::NotServing)
+            || srvr.as_ref().is_ok_and(SrvrResponse::is_oxkeeper);
         let connections = parse_metric(&mntr, "num_alive_connections");
         let cons = if connections.is_some_and(|count: f64| count > MAX_CONNECTIONS_TO_LIST) {
             Err(QueryError::Skipped)
