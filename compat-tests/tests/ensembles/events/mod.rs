@@ -40,6 +40,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         timeline::refusals_reach_the_timeline_and_the_doctor,
         timeline::probes_and_own_commands_cause_no_event_or_finding,
         timeline::steps_of_a_normal_restart_are_left_to_json,
+        timeline::learner_addresses_are_logged_and_shown,
         timeline::recursive_history_omits_existing_parents,
         timeline::start_says_how_the_previous_run_ended,
         lag::lag_on_a_delayed_link_is_reported,

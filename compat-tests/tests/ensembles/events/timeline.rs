@@ -251,6 +251,31 @@ pub(super) fn steps_of_a_normal_restart_are_left_to_json() -> Result<(), SkipRea
     Ok(())
 }
 
+pub(super) fn learner_addresses_are_logged_and_shown() -> Result<(), SkipReason> {
+    let ensemble = plan(&[ServerKind::Oxkeeper; 3]).start()?;
+    let leader = ensemble.wait_for_leader();
+    let config = config_path(ensemble.home_dir(leader));
+    let file = ensemble.scratch_path("backup.tar").display().to_string();
+    let address = ensemble.client_address(leader).to_string();
+    let backup = run_oxkeeper(&["backup", &address, &file]);
+    assert!(backup.status.success(), "{backup:?}");
+    // A backup is an observer with a negative ID. Its first connection only looks for the leader.
+    ensemble.wait_for_log(leader, "learner is up to date sid=-");
+    let log = ensemble.read_log(leader);
+    let followers = ensemble.learner_ids();
+    for sid in &followers {
+        assert_contains(&log, &[&format!("from a learner sid={sid} address=127.")]);
+    }
+    let (_, fields) = log.rsplit_once("from a learner sid=-").expect("the line");
+    let fields = fields.lines().next().expect("the line");
+    let (sid, address) = fields.split_once(" address=").expect("an address");
+    assert_contains(
+        &cluster(&["events", &config]).stdout,
+        &[&format!("server -{sid} connected from {address}")],
+    );
+    Ok(())
+}
+
 pub(super) fn recursive_history_omits_existing_parents() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path()).start()?;

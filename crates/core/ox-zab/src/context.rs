@@ -55,6 +55,12 @@ impl RoleContext<'_> {
         self.report(ReportKind::Synchronizing(peer), message);
     }
 
+    /// Logs and reports the start of the synchronization of the learner on `link`.
+    pub(crate) fn report_learner_sync(&mut self, server: ServerId, link: LinkId, message: String) {
+        tracing::info!(sid = server.0, "{message}");
+        self.report(ReportKind::SynchronizingLearner(server, link), message);
+    }
+
     pub(crate) fn push_disk_request(&mut self, request: DiskRequest) {
         *self.disk_requests += 1;
         self.push_output(request);

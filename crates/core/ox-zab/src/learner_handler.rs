@@ -315,7 +315,7 @@ impl LearnerHandlers {
                 self.drop_link(
                     cx,
                     other,
-                    "replaced by a new connection from the same server",
+                    "replaced by a new connection with the same server ID",
                 );
             }
         }

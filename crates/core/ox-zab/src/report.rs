@@ -2,6 +2,8 @@
 
 use ox_proto::ServerId;
 
+use crate::event::LinkId;
+
 /// An event for the server's event record. Its message has already been logged.
 #[derive(Clone, Debug, Hash, PartialEq)]
 pub struct PeerReport {
@@ -16,8 +18,10 @@ pub enum ReportKind {
     RoleEnded(RoleEnd),
     /// This leader sent no heartbeat for the given number of milliseconds.
     Stalled(i64),
-    /// A synchronization with the given member begins.
+    /// This learner begins to synchronize with the given member.
     Synchronizing(ServerId),
+    /// The synchronization of the learner on the given connection begins.
+    SynchronizingLearner(ServerId, LinkId),
     Reconfigured,
 }
 

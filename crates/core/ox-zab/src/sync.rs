@@ -117,12 +117,12 @@ impl LearnerHandlers {
             SyncPlan::Diff { from } => {
                 // A DIFF contains only committed entries, so it ends here.
                 let end = newest.max(from);
-                cx.report_sync(server, describe("DIFF", end));
+                cx.report_learner_sync(server, link, describe("DIFF", end));
                 cx.send_without_data(link, PacketType::Diff, end);
                 disk_start_zxid.unwrap_or(from)
             }
             SyncPlan::Trunc { to } => {
-                cx.report_sync(server, describe("TRUNC", to));
+                cx.report_learner_sync(server, link, describe("TRUNC", to));
                 debug_assert!(
                     to < last_zxid,
                     "TRUNC must be below the learner's last zxid"
@@ -136,7 +136,7 @@ impl LearnerHandlers {
                     Zxid::ZERO => Zxid::ZERO,
                     _ => target.last_processed,
                 };
-                cx.report_sync(server, describe("SNAP", zxid));
+                cx.report_learner_sync(server, link, describe("SNAP", zxid));
                 // A zxid with counter 0 does not refer to an entry.
                 let is_above = last_zxid <= zxid || last_zxid.counter() == 0;
                 debug_assert!(is_above, "SNAP must not roll the learner back");

@@ -108,8 +108,16 @@ fn is_routine_step(entry: &TimelineEntry, entries: &[TimelineEntry]) -> bool {
             kind == EventKind::ServerStopped
         }),
         EventKind::Synchronization { peer } => {
+            // A return to service belongs to the latest attempt. An earlier one may have come from
+            // another host with the same server ID.
+            let next = entries.partition_point(|other| other.event.time_ms <= time_ms);
+            let retry = entries[next..]
+                .iter()
+                .take_while(|other| other.event.time_ms <= later)
+                .find(|other| other.member == entry.member && other.event.kind == entry.event.kind);
+            let until = retry.map_or(later, |retry| retry.event.time_ms - 1);
             [entry.member, Some(peer)].into_iter().any(|member| {
-                has(member, time_ms..=later, |kind| {
+                has(member, time_ms..=until, |kind| {
                     matches!(kind, EventKind::Serving { .. })
                 })
             })

@@ -11,12 +11,12 @@ use crate::clients::client::{ClientHandle, CloseCause};
 use crate::clients::table::slot_index;
 use crate::events::{Event, EventKind, EventRecord, RefusalReason, Trigger};
 use crate::pipeline::response_counter::is_success_response;
-use crate::quorum::LinkFailure;
+use crate::quorum::QuorumTransport;
 
-/// What the core task knows about the end of a role.
+/// What the core task knows about the current role.
 #[derive(Clone, Copy)]
 pub(super) struct RoleCircumstances<'a> {
-    pub(super) link_failure: Option<&'a LinkFailure>,
+    pub(super) quorum: Option<&'a QuorumTransport>,
     pub(super) is_stopping: bool,
 }
 
@@ -232,13 +232,20 @@ impl EventReporter {
         self.record.emit(Level::INFO, event);
     }
 
-    fn on_peer_report(&mut self, report: PeerReport, circumstances: RoleCircumstances<'_>) {
+    fn on_peer_report(&mut self, mut report: PeerReport, circumstances: RoleCircumstances<'_>) {
         let kind = match report.kind {
             ReportKind::RoleEnded(end) => {
                 return self.on_role_ended(end, report.message, circumstances);
             }
             ReportKind::Stalled(duration_ms) => EventKind::Paused { duration_ms },
             ReportKind::Synchronizing(peer) => EventKind::Synchronization { peer: peer.0 },
+            ReportKind::SynchronizingLearner(peer, link) => {
+                let quorum = circumstances.quorum;
+                if let Some(address) = quorum.and_then(|quorum| quorum.learner_address(link)) {
+                    report.message += &format!("; server {} connected from {address}", peer.0);
+                }
+                EventKind::Synchronization { peer: peer.0 }
+            }
             ReportKind::Reconfigured => EventKind::Reconfiguration,
         };
         self.record.store(Event::new(kind, report.message));
@@ -254,7 +261,10 @@ impl EventReporter {
         let Some((epoch, ServerId(leader))) = self.serving.take() else {
             return;
         };
-        let trigger = match (end, circumstances.link_failure) {
+        let link_failure = circumstances
+            .quorum
+            .and_then(QuorumTransport::upstream_failure);
+        let trigger = match (end, link_failure) {
             (RoleEnd::LinkLost { expects_handover }, Some(failure)) => {
                 reason = format!("lost the leader: {}", failure.reason);
                 match (failure.is_timeout, expects_handover) {

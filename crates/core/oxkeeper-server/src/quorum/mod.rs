@@ -12,12 +12,14 @@ mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ox_config::{EnsembleSettings, KnownHosts, member_hosts};
 use ox_proto::{
-    Endpoint, EnsembleConfig, EnsembleMember, Notification, PacketType, PeerAddress, ServerId, Zxid,
+    Endpoint, EnsembleConfig, EnsembleMember, LearnerInfo, Notification, PacketType, PeerAddress,
+    QuorumPacket, ServerId, Zxid,
 };
 use ox_replica::{CoreInput, SyncSnapshotEncoder};
 use ox_store::{LogMatch, LogRangeReader, search_log, search_time_limit};
@@ -137,6 +139,15 @@ impl LinkState {
             traffic,
             search: None,
         }
+    }
+}
+
+/// Logs the server ID that a learner claims in its first packet, with its address. The core, which logs
+/// whether it accepts the learner, knows no addresses.
+#[cold]
+fn log_learner_address(info: &QuorumPacket, address: SocketAddr) {
+    if let Some(Ok(info)) = info.data.as_deref().map(LearnerInfo::parse) {
+        tracing::info!(sid = info.server.0, %address, "new connection from a learner");
     }
 }
 
@@ -274,6 +285,11 @@ impl QuorumTransport {
         self.upstream_failure.as_ref()
     }
 
+    /// Returns the address of the learner on `link`, unless the connection has closed.
+    pub(crate) fn learner_address(&self, link: LinkId) -> Option<SocketAddr> {
+        self.links.get(&link)?.traffic.from
+    }
+
     /// Returns the connection statistics of the given observers.
     pub(crate) fn observer_reports(&self, observers: &[(LinkId, ServerId)]) -> Vec<ObserverReport> {
         let report = |&(link, server): &(LinkId, ServerId)| {
@@ -384,6 +400,15 @@ impl QuorumTransport {
                     return;
                 };
                 traffic.record_received(&packets);
+                if let Some(first) = packets.first()
+                    && matches!(
+                        first.r#type,
+                        PacketType::FollowerInfo | PacketType::ObserverInfo
+                    )
+                    && let Some(address) = traffic.from
+                {
+                    log_learner_address(first, address);
+                }
                 // The snapshot follows SNAP, so no packet does.
                 if packets
                     .last()

@@ -16,7 +16,6 @@ use crate::context::ServerContext;
 use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
 use crate::pipeline::reporter::RoleCircumstances;
 use crate::pipeline::response_counter::ResponseCounter;
-use crate::quorum::QuorumTransport;
 use crate::throttle::permit::RequestPermit;
 
 impl CoreTask {
@@ -217,10 +216,7 @@ impl CoreTask {
     fn report_events(&mut self, events: Vec<CoreEvent>, now: i64) {
         let target = self.transfer.as_ref().map(|transfer| transfer.target);
         let circumstances = RoleCircumstances {
-            link_failure: self
-                .quorum
-                .as_ref()
-                .and_then(QuorumTransport::upstream_failure),
+            quorum: self.quorum.as_ref(),
             is_stopping: target == Some(TransferTarget::AnyBeforeShutdown),
         };
         for event in events {
