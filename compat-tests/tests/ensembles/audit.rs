@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::server::ServerKind;
+use compat_tests::server::{ServerKind, ServerSetup, require_oxkeeper};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{
@@ -38,7 +39,55 @@ const AUDIT_LOG_FILE: &str = "zookeeper_audit.log";
 const SUPER_DIGEST: &str = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![audit_log_matches_apache]
+    test_cases![audit_log_matches_apache, large_session_is_audited_in_full]
+}
+
+fn large_session_is_audited_in_full() -> Result<(), SkipReason> {
+    const ZNODES: usize = 200_000;
+    require_oxkeeper()?;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("audit.enable", "true")
+        .with_config("maxSessionTimeout", "300000")
+        // The transaction that closes the session lists all paths.
+        .with_property("jute.maxbuffer", "8000000")
+        .start()?;
+    let mut client =
+        Client::try_connect(server.address(), Duration::from_secs(300)).expect("open a session");
+    client.create("/e", b"", 0);
+    let creates = (0..ZNODES).map(|number| request::create(&format!("/e/{number}"), EPHEMERAL));
+    client.pipeline(creates).expect("create the znodes");
+    client
+        .try_call(request::close_session())
+        .expect("close the session");
+    Client::connect(server.address()).create("/last", b"", 0);
+    let newest = home.path().join(AUDIT_LOG_FILE);
+    wait_for("the last line", || {
+        fs::read_to_string(&newest).ok()?.find("\tznode=/last\t")
+    });
+    let peak_mib = server.peak_rss_bytes() >> 20;
+
+    // The number of creations and deletions of each znode.
+    let mut counts = vec![[0, 0]; ZNODES];
+    for backup in (1..=10)
+        .map(|number| format!(".{number}"))
+        .chain([String::new()])
+    {
+        let file = home.path().join(format!("{AUDIT_LOG_FILE}{backup}"));
+        for line in fs::read_to_string(file).unwrap_or_default().lines() {
+            assert!(line.ends_with("\tresult=success"), "{line}");
+            if let Some((start, rest)) = line.split_once("\tznode=/e/") {
+                let (number, _) = rest.split_once('\t').expect("another field");
+                let is_deletion = start.ends_with("OnSessionCloseOrExpire");
+                counts[number.parse::<usize>().expect("a number")][usize::from(is_deletion)] += 1;
+            }
+        }
+    }
+    let lines: usize = counts.iter().flatten().sum();
+    print_line(format!("   {lines} lines, with a peak of {peak_mib} MiB"));
+    assert_eq!(counts.iter().position(|count| *count != [1, 1]), None);
+    assert!(peak_mib < 512);
+    Ok(())
 }
 
 fn audit_log_matches_apache() -> Result<(), SkipReason> {

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use ox_proto::CreateMode;
+use ox_proto::{CreateMode, SessionId};
 use ox_replica::{AuditEntry, AuditedOperation};
 
 use crate::address::java_host_address;
@@ -17,12 +17,20 @@ use crate::address::java_host_address;
 /// The logger name, as abbreviated by the pattern in Apache ZooKeeper's `logback.xml`.
 const LOGGER_NAME: &str = "o.a.z.a.Slf4jAuditLogger";
 
+/// Ends each path in [`AuditLogEvent::EphemeralDeletions`]. No valid path contains it.
+const PATH_END: char = '\0';
+
 #[derive(Clone, Debug)]
 pub(super) enum AuditLogEvent {
     Server(ServerEvent),
     /// A client operation, with the client's address.
     Change(Box<AuditEntry>, Option<IpAddr>),
     Admin(Box<AdminAuditEntry>),
+    /// The znodes that were deleted with a session, in a single allocation because they can be millions.
+    EphemeralDeletions {
+        session: SessionId,
+        paths: String,
+    },
 }
 
 /// An attempt to change the state of the ensemble by other means than a client request.
@@ -64,10 +72,36 @@ impl AuditResult {
 }
 
 impl AuditLogEvent {
+    /// Adds a change to `events`, and merges it with the last one if a session's close caused both.
+    pub(super) fn push_change(events: &mut Vec<Self>, entry: AuditEntry, address: Option<IpAddr>) {
+        let is_deletion = entry.operation == AuditedOperation::EphemeralDeletion;
+        match (&entry.path, events.last_mut()) {
+            (Some(path), Some(Self::EphemeralDeletions { session, paths }))
+                if is_deletion && *session == entry.session =>
+            {
+                paths.push_str(path);
+                paths.push(PATH_END);
+            }
+            (Some(path), _) if is_deletion => events.push(Self::EphemeralDeletions {
+                session: entry.session,
+                paths: format!("{path}{PATH_END}"),
+            }),
+            _ => events.push(Self::Change(Box::new(entry), address)),
+        }
+    }
+
+    pub(super) fn line_count(&self) -> u64 {
+        match self {
+            Self::EphemeralDeletions { paths, .. } => paths.matches(PATH_END).count() as u64,
+            Self::Server(_) | Self::Change(..) | Self::Admin(_) => 1,
+        }
+    }
+
     /// Returns the approximate memory usage in bytes.
     pub(super) fn estimated_size_bytes(&self) -> usize {
-        let own = size_of::<(Timestamp, Self)>();
+        let own = size_of::<Self>();
         match self {
+            Self::EphemeralDeletions { paths, .. } => own + paths.len(),
             Self::Server(_) => own,
             Self::Admin(entry) => own + size_of::<AdminAuditEntry>() + entry.user.capacity(),
             Self::Change(audited, _) => {
@@ -81,12 +115,14 @@ impl AuditLogEvent {
     }
 }
 
-/// Appends the line for an event. `user` is the operating system user of the server.
-pub(super) fn write_audit_line(
+/// Appends the lines for an event, and calls `on_line` after each. `time` comes from [`format_time`],
+/// and `user` is the operating system user of the server.
+pub(super) fn write_audit_lines(
     out: &mut String,
-    time: Timestamp,
+    time: &str,
     event: &AuditLogEvent,
     user: &str,
+    mut on_line: impl FnMut(&mut String),
 ) {
     match event {
         AuditLogEvent::Server(event) => {
@@ -125,20 +161,40 @@ pub(super) fn write_audit_line(
             write_optional_field(out, "acl", audited.acl.as_ref());
             write_result(out, outcome);
         }
+        AuditLogEvent::EphemeralDeletions { session, paths } => {
+            let mut start = String::new();
+            write_prefix(&mut start, time, AuditResult::Success);
+            write_field(&mut start, "session", session);
+            write_field(&mut start, "user", user);
+            let operation = operation_name(AuditedOperation::EphemeralDeletion);
+            write_field(&mut start, "operation", operation);
+            for path in paths.split_terminator(PATH_END) {
+                out.push_str(&start);
+                write_field(out, "znode", path);
+                write_result(out, AuditResult::Success);
+                on_line(out);
+            }
+            return;
+        }
     }
+    on_line(out);
 }
 
 /// Appends a line that reports how many audit log lines were dropped.
 pub(super) fn write_lost_events_line(out: &mut String, lost_count: u64) {
     if lost_count > 0 {
-        write_prefix(out, Timestamp::now(), AuditResult::Failure);
+        write_prefix(out, &format_time(Timestamp::now()), AuditResult::Failure);
         out.push_str(&format!("{lost_count} lines were lost\n"));
     }
 }
 
-fn write_prefix(out: &mut String, time: Timestamp, outcome: AuditResult) {
+/// Formats the time at the start of a line, in the local time zone.
+pub(super) fn format_time(time: Timestamp) -> String {
     let time = time.to_zoned_datetime(TimeZone::system());
-    let time = time.strftime("%Y-%m-%d %H:%M:%S,%3f");
+    time.strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
+}
+
+fn write_prefix(out: &mut String, time: &str, outcome: AuditResult) {
     let level = match outcome {
         AuditResult::Success | AuditResult::Invoked => "INFO",
         AuditResult::Failure => "ERROR",
@@ -150,7 +206,19 @@ fn write_prefix(out: &mut String, time: Timestamp, outcome: AuditResult) {
 fn write_field(out: &mut String, name: &str, value: impl Display) {
     out.push_str(name);
     out.push('=');
-    for character in value.to_string().chars() {
+    let start = out.len();
+    // Writing to a `String` cannot fail.
+    let _ = write!(out, "{value}");
+    let is_printable = |byte: &u8| matches!(byte, b' '..=b'~');
+    if !out.as_bytes()[start..].iter().all(is_printable) {
+        let value = out.split_off(start);
+        write_escaped(out, &value);
+    }
+    out.push('\t');
+}
+
+fn write_escaped(out: &mut String, value: &str) {
+    for character in value.chars() {
         match character {
             '\t' | '\n' | '\r' => {}
             // Some parsers treat these two characters as line breaks.
@@ -159,7 +227,6 @@ fn write_field(out: &mut String, name: &str, value: impl Display) {
             _ => out.push(character),
         }
     }
-    out.push('\t');
 }
 
 fn write_optional_field(out: &mut String, name: &str, value: Option<impl Display>) {
@@ -202,7 +269,7 @@ fn create_mode_name(kind: CreateMode) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use ox_proto::{Id, SessionId};
+    use ox_proto::Id;
     use ox_replica::AuditClient;
     use ox_session::ClientId;
 
@@ -227,7 +294,8 @@ mod tests {
         let address = Some(IpAddr::from([10, 0, 0, 7]));
         let mut line = String::new();
         let event = AuditLogEvent::Change(Box::new(audited), address);
-        write_audit_line(&mut line, Timestamp::now(), &event, "root");
+        let time = format_time(Timestamp::now());
+        write_audit_lines(&mut line, &time, &event, "root", |_| {});
         let (time, line) = line.split_at("2026-01-31 12:00:00,123".len());
         jiff::civil::DateTime::strptime("%Y-%m-%d %H:%M:%S,%f", time).unwrap();
         assert_eq!(

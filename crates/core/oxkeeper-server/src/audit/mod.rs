@@ -24,6 +24,9 @@ use queue::{AuditBatch, AuditQueue};
 pub use line::AdminAuditEntry;
 pub(crate) use line::ServerEvent;
 
+/// The amount of text after which it is written, so that a large transaction is never formatted at once.
+const WRITE_BYTES: usize = 256 << 10;
+
 /// A handle for submitting audit events.
 #[derive(Clone, Debug)]
 pub(crate) struct AuditLog(Arc<AuditQueue>);
@@ -31,17 +34,26 @@ pub(crate) struct AuditLog(Arc<AuditQueue>);
 impl AuditLog {
     /// Records a server lifecycle event.
     pub(crate) fn record_server_event(&self, event: ServerEvent) {
-        self.0.push(AuditLogEvent::Server(event));
+        self.0.push(vec![AuditLogEvent::Server(event)]);
     }
 
     /// Records an administrative operation.
     pub(crate) fn record_admin_operation(&self, entry: AdminAuditEntry) {
-        self.0.push(AuditLogEvent::Admin(Box::new(entry)));
+        self.0.push(vec![AuditLogEvent::Admin(Box::new(entry))]);
     }
 
-    /// Records a successful or failed write operation by the client at `address`.
-    pub(crate) fn record_client_operation(&self, entry: AuditEntry, address: Option<IpAddr>) {
-        self.0.push(AuditLogEvent::Change(Box::new(entry), address));
+    /// Records the successful and failed writes of whole transactions, each with its client's address.
+    pub(crate) fn record_client_operations(
+        &self,
+        entries: impl Iterator<Item = (AuditEntry, Option<IpAddr>)>,
+    ) {
+        let mut events = Vec::new();
+        for (entry, address) in entries {
+            AuditLogEvent::push_change(&mut events, entry, address);
+        }
+        if !events.is_empty() {
+            self.0.push(events);
+        }
     }
 }
 
@@ -91,45 +103,87 @@ impl Drop for AuditWriter {
     }
 }
 
-fn run_writer(queue: &AuditQueue, mut file: RollingFile) {
+fn run_writer(queue: &AuditQueue, file: RollingFile) {
     let user =
         process::user_name().unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());
-    let tellings = LogRateLimiter::default();
+    let mut output = AuditFile {
+        file,
+        pending_lines: 0,
+        lost: 0,
+        errors: LogRateLimiter::default(),
+    };
     let mut text = String::new();
-    // The number of dropped lines not yet reported in the file.
-    let mut lost = 0;
-    while let Some(AuditBatch {
-        events,
-        lost: too_many,
-    }) = queue.wait_for_batch(lost > 0)
-    {
-        text.clear();
-        line::write_lost_events_line(&mut text, lost);
-        for (time, event) in &events {
-            line::write_audit_line(&mut text, *time, event, &user);
+    while let Some(AuditBatch { groups, lost }) = queue.wait_for_batch(output.lost > 0) {
+        for group in groups {
+            let time = line::format_time(group.time);
+            for event in &group.events {
+                line::write_audit_lines(&mut text, &time, event, &user, |text| {
+                    output.on_line(text)
+                });
+            }
         }
-        line::write_lost_events_line(&mut text, too_many);
-        let path = file.path().display().to_string();
-        let written = file.append_lines(text.as_bytes());
-        lost = match &written {
-            Ok(()) => 0,
-            Err(_) => lost + u64::try_from(events.len()).unwrap_or(u64::MAX) + too_many,
-        };
-        match written {
-            Err(error) if tellings.record_event().is_some() => {
-                tracing::error!(%error, "cannot write the audit log {path}: {lost} lines were lost");
-            }
-            Ok(()) if too_many > 0 && tellings.record_event().is_some() => {
-                tracing::error!(
-                    "writes to the audit log {path} are falling behind: {too_many} lines \
-                     were dropped"
-                );
-            }
-            Ok(()) | Err(_) => {}
+        output.flush(&mut text);
+        output.on_dropped(lost);
+    }
+    if output.lost > 0 {
+        tracing::error!("{} lines of the audit log were lost", output.lost);
+    }
+}
+
+/// The audit log's file, with the count of the lines that it lacks.
+struct AuditFile {
+    file: RollingFile,
+    /// The number of lines that are formatted and not yet written.
+    pending_lines: u64,
+    /// The number of lost lines that the file does not report yet.
+    lost: u64,
+    errors: LogRateLimiter,
+}
+
+impl AuditFile {
+    /// Counts the line that was appended to `text`, and writes the text if there is enough.
+    fn on_line(&mut self, text: &mut String) {
+        self.pending_lines += 1;
+        if text.len() >= WRITE_BYTES {
+            self.flush(text);
         }
     }
-    if lost > 0 {
-        tracing::error!("{lost} lines of the audit log were lost");
+
+    /// Reports the lines that a full queue has dropped, in both logs.
+    fn on_dropped(&mut self, count: u64) {
+        if count == 0 {
+            return;
+        }
+        self.lost += count;
+        self.flush(&mut String::new());
+        if self.errors.record_event().is_some() {
+            let path = self.file.path().display();
+            tracing::error!(
+                "writes to the audit log {path} are falling behind: {count} lines were dropped"
+            );
+        }
+    }
+
+    /// Writes and clears `text`, after the count of any lines that were lost before it.
+    fn flush(&mut self, text: &mut String) {
+        let mut notice = String::new();
+        line::write_lost_events_line(&mut notice, self.lost);
+        text.insert_str(0, &notice);
+        if text.is_empty() {
+            return;
+        }
+        let lines = std::mem::take(&mut self.pending_lines);
+        match self.file.append_lines(text.as_bytes()) {
+            Ok(()) => self.lost = 0,
+            Err(error) => {
+                self.lost += lines;
+                if self.errors.record_event().is_some() {
+                    let (path, lost) = (self.file.path().display(), self.lost);
+                    tracing::error!(%error, "cannot write the audit log {path}: {lost} lines were lost");
+                }
+            }
+        }
+        text.clear();
     }
 }
 

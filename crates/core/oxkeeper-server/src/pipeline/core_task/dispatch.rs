@@ -237,12 +237,12 @@ impl CoreTask {
         let Some(audit) = &self.context.security.audit else {
             return;
         };
-        for audited in self.core.take_audit_entries() {
+        let entries = self.core.take_audit_entries().into_iter();
+        audit.record_client_operations(entries.map(|audited| {
             let by = audited.by.as_ref();
             let client = by.and_then(|by| self.clients[slot_index(by.client)].as_ref());
-            let address = client.map(|client| client.address.ip());
-            audit.record_client_operation(audited, address);
-        }
+            (audited, client.map(|client| client.address.ip()))
+        }));
     }
 }
 
