@@ -46,6 +46,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         shell_extensions::deleteall_continues_after_a_server_restart,
         shell_extensions::cp_copies_data_and_refuses_unsafe_targets,
         shell_extensions::cp_preserves_acls,
+        shell_extensions::cp_keeps_sequence_counters,
         shell_extensions::history_is_kept_without_credentials,
         shell_extensions::control_characters_are_escaped_on_a_terminal,
     ]

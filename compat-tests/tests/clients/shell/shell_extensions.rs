@@ -13,7 +13,7 @@ use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::state::read_session_dump;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::{Client, EPHEMERAL, create_request_body, op, version_body};
+use compat_tests::wire::{Client, EPHEMERAL, SEQUENTIAL, create_request_body, op, version_body};
 use ox_launch::wait_for;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -654,6 +654,43 @@ pub(crate) fn cp_copies_data_and_refuses_unsafe_targets() -> Result<(), SkipReas
     assert!(fixture.client.get("/s2/extra").is_some());
     assert!(fixture.run("cp /s /one").stderr.contains("use -r"));
     assert!(fixture.client.get_children("/one").is_empty());
+    Ok(())
+}
+
+pub(crate) fn cp_keeps_sequence_counters() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    for path in ["/s", "/s/queue", "/s/emptied", "/s/lock"] {
+        fixture.client.create(path, b"", 0);
+    }
+    for number in 0..10 {
+        let job = fixture.client.create("/s/queue/n-", b"", SEQUENTIAL);
+        if number < 5 {
+            fixture.client.delete(&job);
+        }
+        let job = fixture.client.create("/s/emptied/n-", b"", SEQUENTIAL);
+        fixture.client.delete(&job);
+        fixture
+            .client
+            .create("/s/lock/n-", b"", EPHEMERAL | SEQUENTIAL);
+    }
+    fixture.run("cp -r /s /new").expect_success();
+    fixture.run("cp -rf /s /new").expect_success();
+    let script = format!("{LOGIN}cp -r -a world:anyone:c /s /restricted\n");
+    fixture.run_script("-q", script).expect_success();
+    for root in ["/new", "/restricted"] {
+        for name in ["queue", "emptied", "lock"] {
+            let prefix = format!("{root}/{name}/n-");
+            let created = fixture.client.create(&prefix, b"", SEQUENTIAL);
+            assert_eq!(created, format!("{prefix}0000000010"));
+        }
+    }
+
+    let printed = fixture.run("cp -r -a world:anyone:cr /s/queue /denied");
+    assert!(
+        printed.stderr.contains("counter of /denied by 5"),
+        "{printed:?}"
+    );
+    printed.expect_failure("oxkeeper export");
     Ok(())
 }
 

@@ -15,6 +15,7 @@ pub mod log_content;
 pub mod memory_budget;
 pub mod output;
 pub mod progress;
+pub mod sequence_counter;
 pub mod server_config;
 pub mod server_log;
 pub mod session;

@@ -21,7 +21,7 @@ use sequence::SequenceCounterTracker;
 
 pub use desired::DesiredZnode;
 pub(crate) use desired::build_create_request;
-pub(crate) use sequence::{SequenceCounterUpdate, build_counter_step};
+pub(crate) use sequence::SequenceCounterUpdate;
 
 /// The current state of a znode in the running ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]

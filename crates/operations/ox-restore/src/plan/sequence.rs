@@ -1,21 +1,15 @@
 //! Raises a parent's sequence counter to its recorded value, and past its restored children.
-//!
-//! A client cannot set the counter. It only advances, by one for every child that is created, so it
-//! is raised by creating and deleting a placeholder child within one transaction.
 
 use std::fmt;
 
+use ox_command::sequence_counter::{build_counter_requests, build_counter_step};
 use ox_command::text::escape_for_display;
-use ox_proto::{DeleteRequest, MultiOp, path};
+use ox_proto::MultiOp;
 use ox_toolkit::operation::is_within_subtree;
-
-use super::{DesiredZnode, build_create_request};
 
 /// The maximum amount by which a sequence counter is advanced. Each increment adds about 100 bytes
 /// to the transaction log, so a counter that needs more increments is reported but not advanced.
 const MAX_COUNTER_INCREMENTS: i64 = 10_000_000;
-
-const PLACEHOLDER_CHILD_NAME: &str = "oxkeeper-sequence";
 
 /// A znode's sequence counter that must be advanced so that new sequential children sort after the
 /// existing ones.
@@ -30,18 +24,6 @@ pub(crate) struct SequenceCounterUpdate {
     recorded: i64,
     /// Raising the counter of a container without children would make the server delete it.
     is_empty_container: bool,
-}
-
-/// Returns the operations that raise the counter of `parent` by one, and their size in bytes.
-pub(crate) fn build_counter_step(parent: &str) -> ([MultiOp; 2], usize) {
-    let path = path::join_child(parent, PLACEHOLDER_CHILD_NAME);
-    let step = [
-        MultiOp::Create(build_create_request(DesiredZnode::empty(path.clone()))),
-        MultiOp::Delete(DeleteRequest { path, version: -1 }),
-    ];
-    let mut bytes = Vec::new();
-    MultiOp::encode_all(&step, &mut bytes);
-    (step, bytes.len())
 }
 
 impl SequenceCounterUpdate {
@@ -81,13 +63,7 @@ impl SequenceCounterUpdate {
         &self,
         max_bytes: usize,
     ) -> impl Iterator<Item = Vec<MultiOp>> + use<> {
-        let (step, step_bytes) = self.step();
-        let per_transaction = (max_bytes / step_bytes).max(1);
-        let steps = self.step_count();
-        (0..steps).step_by(per_transaction).map(move |done| {
-            let count = per_transaction.min(steps - done);
-            step.iter().cycle().take(2 * count).cloned().collect()
-        })
+        build_counter_requests(&self.path, self.step_count(), max_bytes)
     }
 }
 

@@ -6,6 +6,7 @@
 
 use ox_client::{Client, Error};
 use ox_command::files::record_bytes_read;
+use ox_command::sequence_counter::sequence_counter;
 use ox_command::text::escape_for_display;
 use ox_command::walk::TreeWalker;
 use ox_proto::{ErrorCode, Stat, path};
@@ -134,10 +135,8 @@ async fn fetch_znode(client: Client, path: String, list_children: bool) -> Fetch
     // If an ephemeral znode was replaced between the requests, the children are its successor's.
     let listing = listing.filter(|_| !is_ephemeral);
     let names = listing.map_or_else(Vec::new, |listing| listing.children);
-    // Clients see twice the stored counter, minus the number of children.
-    let doubled = data.stat.cversion.wrapping_add(data.stat.num_children);
     let znode = CurrentZnode {
-        sequence: (doubled.cast_unsigned() / 2).cast_signed(),
+        sequence: sequence_counter(&data.stat),
         path,
         data: data.data,
         version: data.stat.version,

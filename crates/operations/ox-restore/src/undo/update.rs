@@ -6,12 +6,13 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ox_command::sequence_counter::build_counter_step;
 use ox_command::text::escape_for_display;
 use ox_proto::{Acl, DeleteRequest, MultiOp, SetDataRequest, path};
 use ox_tree::OwnerKind;
 
 use super::znodes::{LiveZnode, LoggedZnode};
-use crate::plan::{DesiredZnode, ZnodeChange, build_counter_step, build_create_request};
+use crate::plan::{DesiredZnode, ZnodeChange, build_create_request};
 
 /// The bytes of an operation's header, and of its path length and its version or flags.
 const OPERATION_BYTES: usize = 9 + 4 + 4;

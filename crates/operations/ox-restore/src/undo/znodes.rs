@@ -1,6 +1,7 @@
 //! The state of a znode in the logs, and in the running ensemble.
 
 use bytes::Bytes;
+use ox_command::sequence_counter::sequence_counter;
 use ox_proto::{Acl, Stat};
 use ox_toolkit::snapshot::decode_owner_kind;
 use ox_tree::{DataTree, OwnerKind};
@@ -56,8 +57,6 @@ pub(crate) struct LiveZnode {
 
 impl LiveZnode {
     pub(super) fn counter(&self) -> i32 {
-        // Clients see twice the stored counter, minus the number of children.
-        let doubled = self.stat.cversion.wrapping_add(self.stat.num_children);
-        (doubled.cast_unsigned() / 2).cast_signed()
+        sequence_counter(&self.stat)
     }
 }

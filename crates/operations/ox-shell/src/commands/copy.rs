@@ -12,12 +12,16 @@ use tokio::task::JoinSet;
 
 use super::acl::parse_acl_strictly;
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell};
+use super::copy_counters::{CopiedParent, raise_counters};
 use crate::console::Console;
 use crate::paths;
 use crate::walk::{SkippedSubtrees, StatReader};
 
 /// The maximum number of znodes that are copied concurrently. Each can hold a megabyte of data.
 const MAX_CONCURRENT_COPIES: usize = 32;
+
+/// The permissions for creating children, and for reading and raising the sequence counter.
+const PARENT_PERMISSIONS: i32 = Acl::CREATE | Acl::DELETE | Acl::READ;
 
 pub(super) async fn run_cp(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let [source, destination] = &parsed.args[..] else {
@@ -94,6 +98,7 @@ impl SubtreeCopy<'_> {
         destination: &str,
         recursive: bool,
     ) -> CommandResult {
+        let mut parents = Vec::new();
         let mut walker = StatReader::new(&self.copier.client, source, (!recursive).then_some(0));
         while let Some(znode) = self.skipped.next_znode(&mut walker).await? {
             let is_root = znode.depth == 0;
@@ -112,9 +117,10 @@ impl SubtreeCopy<'_> {
             }
             let target = format!("{destination}{}", &znode.path[source.len()..]);
             let is_parent = stat.num_children > 0;
+            let has_counter = recursive && (is_parent || stat.cversion != 0);
             let copier = self.copier.clone();
-            let copy = copier.copy(znode.path.clone(), target, recursive && is_parent);
-            if !is_root && !is_parent {
+            let copy = copier.copy(znode.path.clone(), target.clone(), has_counter);
+            if !is_root && !has_counter {
                 self.wait_for_copies(MAX_CONCURRENT_COPIES - 1).await?;
                 self.running.spawn(copy);
                 continue;
@@ -128,6 +134,9 @@ impl SubtreeCopy<'_> {
             };
             if !matches!(outcome, CopyOutcome::Copied(_)) {
                 walker.skip_descendants(&znode);
+            } else if has_counter {
+                let source = znode.path.clone();
+                parents.push(CopiedParent { source, target });
             }
             self.record(outcome);
             if is_parent && !recursive {
@@ -135,7 +144,8 @@ impl SubtreeCopy<'_> {
                 self.console.print_warning(&text);
             }
         }
-        Ok(())
+        self.wait_for_copies(0).await?;
+        raise_counters(&self.copier.client, self.console, &parents).await
     }
 
     fn record(&mut self, outcome: CopyOutcome) {
@@ -173,7 +183,7 @@ impl SubtreeCopy<'_> {
                 Err(error) => {
                     self.console.print_error(&format!(
                         "The ACL of {path} still grants this session's identities the permissions \
-                         ca; remove them with setAcl"
+                         cdra; remove them with setAcl"
                     ));
                     result = result.and(Err(CommandError::for_path(&path)(error)));
                 }
@@ -287,9 +297,9 @@ impl ZnodeCopier {
                 Err(error) => Err(CommandError::for_path(target)(error)),
             }
         };
-        if will_have_children && !acl.iter().any(lets_anyone_create) {
+        if will_have_children && !acl.iter().any(lets_anyone_fill) {
             let own_access = Acl {
-                perms: Acl::CREATE | Acl::ADMIN,
+                perms: PARENT_PERMISSIONS | Acl::ADMIN,
                 id: Id::new("auth", ""),
             };
             match create([&acl[..], &[own_access]].concat()).await {
@@ -316,6 +326,6 @@ fn is_masked_digest(entry: &Acl) -> bool {
     entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
 }
 
-fn lets_anyone_create(entry: &Acl) -> bool {
-    entry.id.scheme == "world" && entry.perms & Acl::CREATE != 0
+fn lets_anyone_fill(entry: &Acl) -> bool {
+    entry.id.scheme == "world" && entry.perms & PARENT_PERMISSIONS == PARENT_PERMISSIONS
 }

@@ -7,6 +7,7 @@ mod acl;
 mod builtin;
 mod common;
 mod copy;
+mod copy_counters;
 mod delete_all;
 mod ensemble;
 mod explore;
