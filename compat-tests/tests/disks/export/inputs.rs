@@ -19,7 +19,40 @@ pub(super) fn tests() -> Vec<TestCase> {
         received_snapshot_needs_no_log,
         whitespace_in_credentials_is_kept_and_named,
         invalid_exports_are_rejected_early_and_briefly,
+        oversized_value_is_named_with_the_limit,
     ]
+}
+
+fn oversized_value_is_named_with_the_limit() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start(ServerKind::under_test(), &home.path().join("server"))?;
+    let address = server.connect_string();
+    let file = home.path().join("export").display().to_string();
+    let write_export = |length| {
+        let value = "a".repeat(length);
+        let text = format!("oxkeeper export 2\n/app\n/app/large\n| {value}\n/app/small\nend\n");
+        fs::write(&file, text).expect("write the file");
+    };
+    // The request has 75 bytes besides the value.
+    let largest = 0xfffff - 75;
+    write_export(largest + 1);
+    let (_, warning) = expect_success_with_stderr(&["import", &file, &address]);
+    assert!(
+        warning.contains("/app/large needs a request of 1048576 bytes, so jute.maxbuffer"),
+        "{warning}"
+    );
+    expect_exit(
+        &["import", &file, &address, "--yes"],
+        1,
+        &["largest znode is /app/large", "raise jute.maxbuffer"],
+    );
+    write_export(largest);
+    assert_eq!(
+        expect_success_with_stderr(&["import", &file, &address]).1,
+        ""
+    );
+    expect_success_with_stderr(&["import", &file, &address, "--yes"]);
+    Ok(())
 }
 
 fn chroot_selects_a_subtree() -> Result<(), SkipReason> {

@@ -6,24 +6,27 @@
 
 mod counter_budget;
 mod destination;
+mod request_size;
 
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use ox_client::{Client, Error, OpResult};
+use ox_client::{Client, OpResult};
 use ox_command::output::{BufferedStdout, format_json, ignore_broken_pipe};
 use ox_command::text::format_count;
 use ox_proto::{ErrorCode, MultiOp};
 use serde_json::{Value, json};
 
-use crate::plan::AclUpdate;
+use crate::plan::{AclUpdate, operation_bytes};
 use counter_budget::CounterBudget;
+use request_size::DEFAULT_MAX_BUFFER;
 
 pub(crate) use destination::Destination;
+pub(crate) use request_size::{SendError, describe_oversized};
 
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
-pub(crate) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
+pub(crate) const MAX_REQUEST_BYTES: usize = DEFAULT_MAX_BUFFER - 1024;
 
 /// The exit code if a znode, a version or a sequence counter is not restored.
 const EXIT_INCOMPLETE: u8 = 3;
@@ -77,9 +80,14 @@ impl<'a> Applier<'a> {
     pub(crate) async fn send(
         &mut self,
         operations: impl FnOnce() -> Vec<MultiOp>,
-    ) -> Result<Option<Refusal>, Error> {
+    ) -> Result<Option<Refusal>, SendError> {
         if self.confirmed {
-            let results = self.client.multi(&operations()).await?;
+            let operations = operations();
+            let sizes = operations
+                .iter()
+                .map(|operation| (operation.path(), operation_bytes(operation)));
+            let results = self.client.multi(&operations).await;
+            let results = results.map_err(|error| SendError::new(error, sizes))?;
             for (index, result) in results.into_iter().enumerate() {
                 match result {
                     OpResult::Error(ErrorCode::Ok | ErrorCode::RuntimeInconsistency) => {}
@@ -93,12 +101,18 @@ impl<'a> Applier<'a> {
     }
 
     /// Sets an ACL in a transaction of its own, and counts the change.
-    pub(crate) async fn set_acl(&mut self, update: &AclUpdate) -> Result<(), Error> {
+    pub(crate) async fn set_acl(&mut self, update: &AclUpdate) -> Result<(), SendError> {
         if self.confirmed {
             let acl = update.acl.clone();
-            self.client
+            let entries = acl
+                .iter()
+                .map(|entry| entry.id.scheme.len() + entry.id.id.len());
+            let size = (&*update.path, update.path.len() + entries.sum::<usize>());
+            let set = self
+                .client
                 .set_acl(&update.path, acl, update.aversion)
-                .await?;
+                .await;
+            set.map_err(|error| SendError::new(error, std::iter::once(size)))?;
         }
         self.changes += 1;
         self.transactions += 1;

@@ -339,6 +339,19 @@ impl RestorePlan {
     }
 }
 
+/// Returns the encoded size of a multi that has only this operation, without copying its data.
+pub(crate) fn operation_bytes(operation: &MultiOp) -> usize {
+    let mut operation = operation.clone();
+    let data = match &mut operation {
+        MultiOp::Create(request) => request.data.take(),
+        MultiOp::SetData(request) => request.data.take(),
+        _ => None,
+    };
+    let mut rest = Vec::new();
+    MultiOp::encode_all(&[operation], &mut rest);
+    rest.len() + data.map_or(0, |data| data.len())
+}
+
 /// Groups changes into multi requests.
 #[derive(Debug)]
 pub(crate) struct ChangeBatch {
@@ -361,11 +374,10 @@ impl ChangeBatch {
     /// Adds a change to the batch. If the batch would exceed its size limit, starts a new batch and
     /// returns the previous changes, which must be applied first.
     pub(crate) fn add_change(&mut self, change: ZnodeChange) -> Option<Vec<ZnodeChange>> {
-        let mut bytes = Vec::new();
-        MultiOp::encode_all(std::slice::from_ref(&change.to_multi_op()), &mut bytes);
-        let is_full = self.length + bytes.len() > self.limit && !self.changes.is_empty();
+        let bytes = operation_bytes(&change.to_multi_op());
+        let is_full = self.length + bytes > self.limit && !self.changes.is_empty();
         let full = is_full.then(|| self.take_changes());
-        self.length += bytes.len();
+        self.length += bytes;
         self.changes.push(change);
         full
     }

@@ -14,7 +14,9 @@ use ox_proto::ErrorCode;
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::apply::{Applier, Destination, MAX_REQUEST_BYTES, Refusal, Shortfall};
+use crate::apply::{
+    Applier, Destination, MAX_REQUEST_BYTES, Refusal, SendError, Shortfall, describe_oversized,
+};
 use crate::plan::{ChangeBatch, DesiredZnode, RestorePlan, SequenceCounterUpdate, ZnodeChange};
 use crate::remote_tree::{ZnodeReader, operation_error, reject_reserved_path};
 
@@ -121,6 +123,12 @@ async fn queue_change(
     change: ZnodeChange,
 ) -> Result<(), CallerError> {
     applier.print_change(&change)?;
+    if !applier.confirmed
+        && let Some(warning) = describe_oversized(&change.to_multi_op())
+    {
+        applier.flush()?;
+        eprintln!("warning: {warning}");
+    }
     match batch.add_change(change) {
         Some(full) => apply_batch(applier, &full).await,
         None => Ok(()),
@@ -202,7 +210,11 @@ async fn apply_batch(
     if let Some(Refusal { index, code }) = refusal
         && let Some(change) = changes.get(index)
     {
-        return Err(describe_failure(applier, change, &Error::Server(code)));
+        return Err(describe_failure(
+            applier,
+            change,
+            &SendError::Other(Error::Server(code)),
+        ));
     }
     applier.changes += changes.len();
     Ok(())
@@ -226,7 +238,8 @@ async fn advance_counter(
         let error = match applier.send(|| operations).await {
             Ok(None) => continue,
             Ok(Some(refusal)) => Error::Server(refusal.code),
-            Err(error) => error,
+            Err(SendError::Other(error)) => error,
+            Err(error) => return Err(describe_failure(applier, advance, &error)),
         };
         match error {
             // The server deletes empty containers and expired TTL znodes at any time.
@@ -235,7 +248,7 @@ async fn advance_counter(
             Error::Server(ErrorCode::QuotaExceeded) => {
                 return Ok(Some("its quota allows no further child".into()));
             }
-            error => return Err(describe_failure(applier, advance, &error)),
+            error => return Err(describe_failure(applier, advance, &SendError::Other(error))),
         }
     }
     applier.changes += 1;
@@ -243,8 +256,11 @@ async fn advance_counter(
 }
 
 /// Describes a failed change, with the number of changes that have already been applied.
-fn describe_failure(applier: &Applier<'_>, change: impl Display, error: &Error) -> CallerError {
-    let failure = operation_error(&change.to_string(), error);
+fn describe_failure(applier: &Applier<'_>, change: impl Display, error: &SendError) -> CallerError {
+    let failure = match error {
+        SendError::Dropped { .. } => format!("{change}: {error}").into(),
+        SendError::Other(error) => operation_error(&change.to_string(), error),
+    };
     let state = match applier.changes {
         0 => "Nothing was changed".to_owned(),
         applied => format!("Only the first {applied} changes were applied"),

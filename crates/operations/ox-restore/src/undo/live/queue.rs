@@ -4,6 +4,7 @@
 //! change that the server refuses affects no other znode, except for those that depend on it.
 
 use std::collections::{HashSet, VecDeque};
+use std::fmt::Display;
 
 use ox_client::Error;
 use ox_command::text::format_count;
@@ -12,7 +13,7 @@ use ox_txnlog::CallerError;
 
 use super::read_live_znode;
 use super::report::UndoReport;
-use crate::apply::{MAX_REQUEST_BYTES, Refusal};
+use crate::apply::{MAX_REQUEST_BYTES, Refusal, SendError};
 use crate::plan::AclUpdate;
 use crate::undo::{Increments, KeepReason, UndoGoal, UndoPlan, UpdateRequest, ZnodeUpdate};
 
@@ -211,18 +212,16 @@ impl<'a, 'out> UndoQueue<'a, 'out> {
     async fn set_acl(&mut self, update: &AclUpdate) -> Result<(), CallerError> {
         let reason = match self.report.applier.set_acl(update).await {
             Ok(()) => return Ok(()),
-            Err(Error::Server(ErrorCode::BadVersion)) => KeepReason::AclChanged,
-            Err(Error::Server(code)) => describe_error_code(code),
+            Err(SendError::Other(Error::Server(ErrorCode::BadVersion))) => KeepReason::AclChanged,
+            Err(SendError::Other(Error::Server(code))) => describe_error_code(code),
             Err(error) => return Err(self.describe_interruption(&error)),
         };
         Ok(self.report.print_kept(&update.path, &reason)?)
     }
 
-    fn describe_interruption(&self, error: &Error) -> CallerError {
+    fn describe_interruption(&self, error: &impl Display) -> CallerError {
         format!(
-            "the undo was interrupted after {}: {error}. Run the same command again to complete it. \
-             If it stops at the same change, raise the servers' jute.maxbuffer, because a request can \
-             have 1 MB or more",
+            "the undo was interrupted after {}: {error}. Run the same command again to complete it",
             format_count(self.report.applier.changes, "change")
         )
         .into()
