@@ -20,8 +20,22 @@ use crate::plan::{DesiredZnode, compare_paths_depth_first};
 
 const COMMENT_PREFIX: char = '#';
 
-/// The maximum line length in bytes. Escaping can expand the largest transaction eightfold.
-const MAX_LINE_BYTES: u64 = 8 * TxnRecord::MAX_LEN as u64;
+/// The maximum length of a line other than a text line, such as a path or an ACL entry.
+const MAX_LINE_BYTES: u64 = 32 << 20;
+
+/// The length above which a text line is read in parts, because escaping can make it several times as
+/// long as the largest znode.
+const PART_BYTES: u64 = 64 << 10;
+
+/// The length of a text line's prefix with its separator.
+const TEXT_PREFIX_BYTES: usize = 2;
+
+/// The length of the longest escape sequence, `\u{10ffff}`.
+const MAX_ESCAPE_BYTES: usize = 10;
+
+/// The size above which data gets room for the largest znode at once. Unused room takes no memory, whereas
+/// growing would hold the data twice.
+const MAX_GROWING_BYTES: usize = 16 << 20;
 
 /// The maximum length of the first line, so that other input is rejected early.
 const MAX_HEADER_BYTES: u64 = 4096;
@@ -58,6 +72,7 @@ impl<R: BufRead> ExportReader<R> {
             input,
             number: 0,
             bytes: Vec::new(),
+            part_end: None,
         };
         let first = lines.next()?.unwrap_or_default().to_owned();
         let first = first.trim_start_matches('\u{feff}').trim_end();
@@ -108,7 +123,11 @@ impl<R: BufRead> ExportReader<R> {
             return Ok(None);
         };
         let mut body = ZnodeBody::default();
-        while let Some(line) = self.lines.next()? {
+        while let Some(LinePart {
+            text: line,
+            position,
+        }) = self.lines.next_part()?
+        {
             if line.trim_end() == EXPORT_END_LINE {
                 self.at_end = true;
                 self.lines.expect_end()?;
@@ -125,9 +144,11 @@ impl<R: BufRead> ExportReader<R> {
             if line.starts_with(COMMENT_PREFIX) {
                 continue;
             }
-            let literal = line.strip_prefix(mark::PLAIN_TEXT_PREFIX);
+            let literal = line
+                .strip_prefix(mark::PLAIN_TEXT_PREFIX)
+                .filter(|_| position.ends_line);
             let is_padded = literal.is_some_and(|text| text != " " && text.ends_with([' ', '\t']));
-            let taken = body.parse_line(line);
+            let taken = body.parse_line(line, position);
             if is_padded {
                 self.padded_line.get_or_insert(self.lines.number);
             }
@@ -240,7 +261,7 @@ enum ParsedZnodeData {
 }
 
 impl ZnodeBody {
-    fn parse_line(&mut self, line: &str) -> Result<(), String> {
+    fn parse_line(&mut self, line: &str, position: PartPosition) -> Result<(), String> {
         if line.trim().is_empty() {
             self.at_end = true;
             return Ok(());
@@ -253,10 +274,15 @@ impl ZnodeBody {
             ));
         }
         if let Some(text) = line.strip_prefix(mark::PLAIN_TEXT_PREFIX) {
-            return self.add_text_line(strip_separator(text)?);
+            return self.add_text(strip_separator(text)?, position);
         }
         if let Some(text) = line.strip_prefix(mark::ESCAPED_TEXT_PREFIX) {
-            return self.add_text_line(&unescape_text(strip_separator(text.trim_end())?)?);
+            let text = if position.ends_line {
+                text.trim_end()
+            } else {
+                text
+            };
+            return self.add_text(&unescape_text(strip_separator(text)?)?, position);
         }
         let line = line.trim_end();
         match line.split_once(' ').unwrap_or((line, "")) {
@@ -308,11 +334,13 @@ impl ZnodeBody {
         }
     }
 
-    fn add_text_line(&mut self, line: &str) -> Result<(), String> {
+    fn add_text(&mut self, line: &str, position: PartPosition) -> Result<(), String> {
         match &mut self.data {
             ParsedZnodeData::Empty => self.data = ParsedZnodeData::Text(line.into()),
             ParsedZnodeData::Text(bytes) => {
-                bytes.push(b'\n');
+                if position.starts_line {
+                    append_znode_data(bytes, b"\n")?;
+                }
                 append_znode_data(bytes, line.as_bytes())?;
             }
             ParsedZnodeData::Null | ParsedZnodeData::Base64(_) => {
@@ -338,7 +366,13 @@ impl ZnodeBody {
 
 fn append_znode_data(data: &mut Vec<u8>, chunk: &[u8]) -> Result<(), String> {
     if data.len() + chunk.len() > TxnRecord::MAX_LEN {
-        return Err("the data exceeds the maximum znode size".into());
+        let limit = TxnRecord::MAX_LEN >> 20;
+        return Err(format!(
+            "the data exceeds the maximum znode size of {limit} MiB"
+        ));
+    }
+    if data.len() > MAX_GROWING_BYTES {
+        data.reserve_exact(TxnRecord::MAX_LEN - data.len());
     }
     data.extend_from_slice(chunk);
     Ok(())
@@ -417,48 +451,116 @@ fn unescape_text(text: &str) -> Result<String, String> {
     Ok(out)
 }
 
-/// Reads lines of bounded length and strips their line endings.
+/// Returns where to split the start of a long text line, outside any character or escape sequence.
+/// Returns `None` for another kind of line.
+fn find_part_end(line: &[u8]) -> Option<usize> {
+    /// The bytes that are left to the next part, so that the last one has any trailing whitespace.
+    const TAIL_BYTES: usize = 256;
+    let has_prefix = |prefix| line.starts_with(format!("{prefix} ").as_bytes());
+    let is_escaped = has_prefix(mark::ESCAPED_TEXT_PREFIX);
+    if !is_escaped && !has_prefix(mark::PLAIN_TEXT_PREFIX) {
+        return None;
+    }
+    let end = line.len() - TAIL_BYTES;
+    let mut candidates = (end - MAX_ESCAPE_BYTES..=end).rev();
+    if is_escaped && let Some(at) = candidates.clone().find(|at| line[*at] == b'\\') {
+        // Every second backslash of a run starts an escape sequence.
+        let earlier = line[..at].iter().rev().take_while(|byte| **byte == b'\\');
+        return Some(at - earlier.count() % 2);
+    }
+    let is_continuation_byte = |byte: u8| byte & 0xc0 == 0x80;
+    Some(
+        candidates
+            .find(|at| !is_continuation_byte(line[*at]))
+            .unwrap_or(end),
+    )
+}
+
+/// A line, or a part of a long text line. Each part starts with the line's prefix.
+struct LinePart<'a> {
+    text: &'a str,
+    position: PartPosition,
+}
+
+#[derive(Clone, Copy)]
+struct PartPosition {
+    starts_line: bool,
+    ends_line: bool,
+}
+
+/// Reads lines in bounded memory and strips their line endings.
 struct LineReader<R> {
     input: R,
     /// The line number of the most recently read line.
     number: u64,
     bytes: Vec<u8>,
+    /// The end of the most recent part in `bytes`, if its line continues.
+    part_end: Option<usize>,
 }
 
 impl<R: BufRead> LineReader<R> {
+    /// Like [`Self::next_part`], where a text line is an error in any case.
     fn next(&mut self) -> Result<Option<&str>, ReadError> {
+        Ok(self.next_part()?.map(|part| part.text))
+    }
+
+    fn next_part(&mut self) -> Result<Option<LinePart<'_>>, ReadError> {
         let is_header = self.number == 0;
+        let starts_line = self.part_end.is_none();
+        match self.part_end.take() {
+            Some(end) => drop(self.bytes.drain(TEXT_PREFIX_BYTES..end)),
+            None => self.bytes.clear(),
+        }
         let limit = if is_header {
             MAX_HEADER_BYTES
         } else {
-            MAX_LINE_BYTES
+            PART_BYTES
         };
-        self.bytes.clear();
-        let mut limited = self.input.by_ref().take(limit);
-        if limited.read_until(b'\n', &mut self.bytes)? == 0 {
+        let mut ends_line = self.read_up_to(limit)?;
+        if self.bytes.is_empty() {
             return Ok(None);
         }
-        self.number += 1;
-        let has_end = self.bytes.pop_if(|last| *last == b'\n').is_some();
+        self.number += u64::from(starts_line);
         if is_header && has_cr_line_endings(&self.bytes) {
             let why = "the lines end in a carriage return (CR); save the file with LF or CRLF line endings";
             return Err(self.error_at_current_line(why));
         }
-        if !has_end && self.bytes.len() as u64 == limit {
-            return Err(self.error_at_current_line(if is_header {
-                describe_missing_header()
-            } else {
-                "the line exceeds the maximum znode size".to_owned()
-            }));
+        if !ends_line {
+            if is_header {
+                return Err(self.error_at_current_line(describe_missing_header()));
+            }
+            self.part_end = find_part_end(&self.bytes);
+            if self.part_end.is_none() {
+                ends_line = self.read_up_to(MAX_LINE_BYTES - PART_BYTES)?;
+                if !ends_line {
+                    let limit = MAX_LINE_BYTES >> 20;
+                    let why = format!("the line exceeds {limit} MiB, which only a text line may");
+                    return Err(self.error_at_current_line(why));
+                }
+            }
         }
-        self.bytes.pop_if(|last| *last == b'\r');
-        match std::str::from_utf8(&self.bytes) {
-            Ok(line) => Ok(Some(line)),
+        if ends_line {
+            self.bytes.pop_if(|last| *last == b'\n');
+            self.bytes.pop_if(|last| *last == b'\r');
+        }
+        let position = PartPosition {
+            starts_line,
+            ends_line,
+        };
+        match std::str::from_utf8(&self.bytes[..self.part_end.unwrap_or(self.bytes.len())]) {
+            Ok(text) => Ok(Some(LinePart { text, position })),
             Err(_) if self.bytes.starts_with(&[0xff, 0xfe]) => {
                 Err(self.error_at_current_line("the file is encoded as UTF-16; save it as UTF-8"))
             }
             Err(_) => Err(self.error_at_current_line("the line is not valid UTF-8")),
         }
+    }
+
+    /// Appends at most `limit` bytes of the current line, and returns whether it has ended.
+    fn read_up_to(&mut self, limit: u64) -> io::Result<bool> {
+        let mut limited = self.input.by_ref().take(limit);
+        let length = limited.read_until(b'\n', &mut self.bytes)?;
+        Ok((length as u64) < limit || self.bytes.ends_with(b"\n"))
     }
 
     /// Checks that only blank lines remain.

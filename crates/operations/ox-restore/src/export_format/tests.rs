@@ -276,3 +276,43 @@ fn comments_are_skipped_and_trailing_spaces_are_noticed() {
     assert_eq!(reader.first_padded_line(), Some(6));
     assert_eq!(reader.next_znode().unwrap().unwrap().path, "/a/b");
 }
+
+#[test]
+fn long_text_lines_round_trip() {
+    for unit in [
+        "a",
+        "é😀 ",
+        "\\",
+        "\u{1}\\ \u{10ffff}é\r",
+        "\\\\\u{200b}u{41}",
+    ] {
+        for (shift, end) in (0..24).flat_map(|shift| [(shift, "x"), (shift, " ")]) {
+            let line = "-".repeat(shift) + &unit.repeat(70_000 / unit.len()) + end;
+            let tree = [make_znode("/a", &format!("{line}\n{line}"))];
+            let text = export_to_string(&tree).replace('\n', "\r\n");
+            let mut reader = ExportReader::new(text.as_bytes()).unwrap();
+            let znode = reader.next_znode().unwrap().unwrap();
+            assert!(znode == tree[0], "{unit:?} after {shift} bytes");
+            assert_eq!(reader.first_padded_line(), None);
+        }
+    }
+}
+
+#[test]
+fn oversized_line_is_rejected() {
+    use std::io::{BufReader, Read, repeat};
+    for (start, message) in [
+        (
+            "| ",
+            "line 4: the data exceeds the maximum znode size of 256 MiB",
+        ),
+        ("/a/", "line 4: the line exceeds 32 MiB"),
+        ("base64 ", "line 4: the line exceeds 32 MiB"),
+    ] {
+        let start = format!("{EXPORT_HEADER_LINE}\n\n/a\n{start}");
+        let line = repeat(b'a').take(257 << 20);
+        let mut reader = ExportReader::new(BufReader::new(start.as_bytes().chain(line))).unwrap();
+        let error = reader.next_znode().unwrap_err().to_string();
+        assert!(error.starts_with(message), "{error}");
+    }
+}
