@@ -44,7 +44,7 @@ pub(crate) fn read(
     key: impl Display,
 ) -> Option<FileSettings> {
     reader.files.record(path);
-    let text = match text::read(path) {
+    let text = match text::read_config(path) {
         Ok(text) => text,
         Err(error) => {
             let reason = format!("Error processing {}: {error}", path.display());

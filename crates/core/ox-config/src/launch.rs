@@ -148,7 +148,7 @@ impl Launch {
     /// fails, `load` tries again and reports the error.
     pub fn preload_config_file(&mut self) {
         if let [path] = &self.sources.arguments[..] {
-            self.config_text = text::read(Path::new(path)).ok();
+            self.config_text = text::read_config(Path::new(path)).ok();
         }
     }
 

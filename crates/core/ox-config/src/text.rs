@@ -13,6 +13,9 @@ use ox_proto::properties;
 /// The maximum file size in bytes. It prevents an endless read if the path refers to a device.
 const MAX_FILE_SIZE: u64 = 16 << 20;
 
+/// The maximum size of `zoo.cfg` and the dynamic configuration, each line of which can cause a warning.
+const MAX_CONFIG_SIZE: u64 = 1 << 20;
+
 /// The contents of a text file.
 #[derive(Clone)]
 pub(crate) struct TextFile {
@@ -31,11 +34,20 @@ impl fmt::Debug for TextFile {
 
 /// Reads a file, rejecting it if it is too large or encoded as UTF-16.
 pub(crate) fn read(path: &Path) -> io::Result<TextFile> {
+    read_up_to(path, MAX_FILE_SIZE)
+}
+
+/// Like [`read`], with the lower limit of `zoo.cfg`.
+pub(crate) fn read_config(path: &Path) -> io::Result<TextFile> {
+    read_up_to(path, MAX_CONFIG_SIZE)
+}
+
+fn read_up_to(path: &Path, limit: u64) -> io::Result<TextFile> {
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path)?;
-    file.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes)?;
-    if u64::try_from(bytes.len()).is_ok_and(|length| length > MAX_FILE_SIZE) {
-        let text = format!("the file is larger than {MAX_FILE_SIZE} bytes");
+    file.take(limit + 1).read_to_end(&mut bytes)?;
+    if u64::try_from(bytes.len()).is_ok_and(|length| length > limit) {
+        let text = format!("the file is larger than {limit} bytes");
         return Err(io::Error::other(text));
     }
     if is_utf16(&bytes) {
@@ -54,7 +66,7 @@ pub(crate) fn read(path: &Path) -> io::Result<TextFile> {
 /// # Errors
 /// Fails if the file is unreadable, too large, or encoded as UTF-16.
 pub fn read_text_file(path: &Path) -> io::Result<Vec<u8>> {
-    read(path).map(|file| file.bytes)
+    read_config(path).map(|file| file.bytes)
 }
 
 /// Detects UTF-16 by its byte-order mark, or by alternating zero bytes at the start.
