@@ -22,6 +22,8 @@ pub(crate) struct ConfigState {
     /// This server's role in the active configuration. A server that is not listed acts as a
     /// non-voting follower.
     role: MemberRole,
+    /// Whether the last leader has found that all members support URI identities.
+    uses_uri_identities: bool,
     /// True if the configurations have changed and the change has not been passed to the election
     /// state machine yet.
     changed: bool,
@@ -49,6 +51,7 @@ impl ConfigState {
             last_seen: Arc::clone(&committed),
             committed,
             role,
+            uses_uri_identities: false,
             changed: false,
         }
     }
@@ -70,6 +73,14 @@ impl ConfigState {
 
     pub(crate) fn role(&self) -> MemberRole {
         self.role
+    }
+
+    pub(crate) fn uses_uri_identities(&self) -> bool {
+        self.uses_uri_identities
+    }
+
+    pub(crate) fn set_uri_identities(&mut self, is_enabled: bool) {
+        self.uses_uri_identities = is_enabled;
     }
 
     /// Returns whether a proposed configuration is waiting to be activated.

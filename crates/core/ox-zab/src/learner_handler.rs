@@ -14,7 +14,8 @@ use crate::handshake::leader_info;
 use crate::output::NetworkAction;
 use crate::overtaking::Overtaking;
 use crate::resumption::EpochSummary;
-use crate::signal::cluster_id_announcement;
+use crate::signal::{Signal, cluster_id_announcement};
+use crate::uri_identities::UriAnnouncement;
 
 /// The maximum number of connections that have not sent FOLLOWERINFO or OBSERVERINFO.
 const MAX_UNIDENTIFIED_LINKS: usize = 64;
@@ -57,6 +58,9 @@ pub(crate) struct LearnerHandler {
     pub(crate) votes: bool,
     pub(crate) state: HandlerState,
     overtaking: Overtaking,
+    pub(crate) uri_announcement: UriAnnouncement,
+    /// Whether this observer master has reported the learner's announcement to the leader.
+    pub(crate) is_support_reported: bool,
     /// When the learner's last packet arrived.
     pub(crate) last_packet_at: MonotonicMs,
     /// Whether proposals and commits are forwarded to the learner.
@@ -77,7 +81,7 @@ pub(crate) struct LearnerHandler {
     unacknowledged_since: Option<MonotonicMs>,
     /// The zxid of the newest proposal that the learner has acknowledged.
     acked: Zxid,
-    /// Whether the learner has been sent a [`Signal`](crate::signal::Signal).
+    /// Whether the learner has been sent a [`Signal`].
     pub(crate) has_signals: bool,
     /// Whether the last announcement of the cluster ID was withheld from the learner.
     is_status_withheld: bool,
@@ -96,6 +100,8 @@ impl LearnerHandler {
             votes: false,
             state: HandlerState::Connected,
             overtaking: Overtaking::NotOffered,
+            uri_announcement: UriAnnouncement::Unsupported,
+            is_support_reported: false,
             last_packet_at: now,
             forwards: false,
             buffered: Vec::new(),
@@ -216,6 +222,7 @@ pub(crate) struct LearnerRegistration {
     pub(crate) votes: bool,
     /// The learner's accepted epoch.
     pub(crate) accepted: u32,
+    pub(crate) uri_announcement: UriAnnouncement,
 }
 
 impl LearnerRegistration {
@@ -250,6 +257,7 @@ impl LearnerRegistration {
             server: info.server,
             votes,
             accepted: packet.zxid.epoch(),
+            uri_announcement: UriAnnouncement::from_packet(cx, packet),
         })
     }
 }
@@ -397,8 +405,10 @@ impl LearnerHandlers {
             server,
             votes,
             accepted,
+            uri_announcement,
         } = registration;
         let handler = self.expect_mut(link);
+        handler.uri_announcement = uri_announcement;
         handler.server = server;
         handler.votes = votes;
         handler.state = HandlerState::AwaitingEpoch;
@@ -429,6 +439,14 @@ impl LearnerHandlers {
         }
         handler.state = HandlerState::AwaitingUpToDate;
         true
+    }
+
+    /// Tells a learner that supports URI identities that its leader does too. It must precede UPTODATE.
+    pub(crate) fn announce_uri_identities(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        if self.expect_mut(link).uri_announcement.is_supported() {
+            let is_enabled = cx.configs.uses_uri_identities();
+            cx.send(link, Signal::UriIdentities { is_enabled }.to_packet());
+        }
     }
 
     /// Sends UPTODATE, followed by the buffered packets. After a snapshot synchronization (SNAP),

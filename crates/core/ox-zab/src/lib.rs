@@ -36,6 +36,7 @@ mod sync;
 mod term_history;
 #[cfg(test)]
 mod testing;
+mod uri_identities;
 
 pub use election::{
     Election, ElectionOutput, ElectionSettings, ElectionTiming, Vote, VotingConstraints,
@@ -57,3 +58,4 @@ pub use report::{PeerReport, ReportKind, RoleEnd};
 pub use resumption::JoinStep;
 pub use settings::{LeaderSettings, ObserverSettings, ZabSettings};
 pub use signal::{is_no_op_txn, is_probe_session, no_op_txn, revalidation_response};
+pub use uri_identities::UriIdentitySupport;

@@ -25,7 +25,7 @@ use crate::learner_handler::{
 use crate::output::CoreAction;
 use crate::resumption::EpochSummary;
 use crate::session_origins::{RequestOrigin, SessionOrigins};
-use crate::signal::{STALE_REQUEST_ZXID, leading_session};
+use crate::signal::{STALE_REQUEST_ZXID, Signal, leading_session};
 use crate::sync::SyncTarget;
 
 /// The maximum number of forwarded sync requests and session revalidations that may await a
@@ -54,6 +54,8 @@ pub(crate) struct ObserverMaster {
     /// The leader's summary, if it lets the observers keep their client connections.
     summary: Option<EpochSummary>,
     has_3_4_leader: bool,
+    /// Whether the leader lacks URI identities.
+    has_older_leader: bool,
     handlers: LearnerHandlers,
     /// The origin of each sync request that is waiting for the leader's response, oldest first.
     syncs: VecDeque<RequestOrigin>,
@@ -73,6 +75,7 @@ impl ObserverMaster {
         limit: usize,
         summary: Option<EpochSummary>,
         has_3_4_leader: bool,
+        has_older_leader: bool,
     ) -> Self {
         Self {
             leader,
@@ -80,6 +83,7 @@ impl ObserverMaster {
             limit,
             summary,
             has_3_4_leader,
+            has_older_leader,
             handlers: LearnerHandlers::default(),
             syncs: VecDeque::new(),
             revalidations: VecDeque::new(),
@@ -133,6 +137,9 @@ impl ObserverMaster {
                         Some(zxid.epoch()),
                         "the current epoch must be durable"
                     );
+                    if !self.has_older_leader {
+                        self.handlers.announce_uri_identities(cx, link);
+                    }
                     self.handlers.send_uptodate(cx, link, zxid, self.summary);
                 }
             }
@@ -164,6 +171,26 @@ impl ObserverMaster {
         };
         self.handlers.on_registered(link, registration);
         self.handlers.announce_epoch(cx, link, self.epoch);
+        self.report_uri_support(cx);
+    }
+
+    /// Tells the leader, once for each connection of a member, whether it supports URI identities.
+    fn report_uri_support(&mut self, cx: &mut RoleContext<'_>) {
+        if self.has_older_leader {
+            return;
+        }
+        for (_, handler) in self.handlers.iter_mut() {
+            let is_member =
+                handler.state != HandlerState::Connected && cx.configs.contains(handler.server);
+            if is_member && !handler.is_support_reported {
+                let report = Signal::ObserverSupport {
+                    observer: handler.server,
+                    is_supported: handler.uri_announcement.is_supported(),
+                };
+                cx.send(self.leader, report.to_packet());
+            }
+            handler.is_support_reported = is_member;
+        }
     }
 
     fn on_epoch_ack(&mut self, cx: &mut RoleContext<'_>, link: LinkId, packet: &QuorumPacket) {
@@ -372,6 +399,8 @@ impl ObserverMaster {
             return;
         }
         self.next_ping = cx.now.saturating_add((cx.settings.tick_ms / 2).max(1));
+        // A reconfiguration may have added an observer that is already connected.
+        self.report_uri_support(cx);
         let zxid = self.last_processed_zxid(cx);
         for link in self
             .handlers

@@ -2,6 +2,8 @@
 
 use ox_proto::{ReconfigRules, ServerId};
 
+use crate::uri_identities::UriIdentitySupport;
+
 /// The validated settings of a member.
 #[derive(Clone, Debug, Hash)]
 pub struct ZabSettings {
@@ -22,6 +24,7 @@ pub struct ZabSettings {
     pub failure_timeout_ms: Option<i64>,
     /// Whether the transport implements [`NetworkAction::Overtaking`](crate::NetworkAction::Overtaking).
     pub supports_overtaking: bool,
+    pub uri_identities: UriIdentitySupport,
     pub leader: LeaderSettings,
     /// Settings for observers and observer masters.
     pub observers: ObserverSettings,
@@ -118,6 +121,7 @@ impl ZabSettings {
             keeps_connections: false,
             failure_timeout_ms: None,
             supports_overtaking: false,
+            uri_identities: UriIdentitySupport::Unsupported,
             leader: LeaderSettings::default(),
             observers: ObserverSettings::default(),
             reconfig: None,

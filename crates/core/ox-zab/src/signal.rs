@@ -22,7 +22,7 @@ const PROBE_SESSION_PREFIX: i64 = 0x4f58;
 /// The zxid of a REQUEST whose session has since reconnected elsewhere behind the same observer master.
 pub(crate) const STALE_REQUEST_ZXID: Zxid = Zxid((0x82_u64 << Signal::NUMBER_BITS).cast_signed());
 
-/// A message from a leader to a learner, sent as the zxid of a PING.
+/// A message between a leader and a learner, sent as the zxid of a PING.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
     /// A numbered confirmation round. The echo proves that the learner was still following.
@@ -39,6 +39,13 @@ pub(crate) enum Signal {
     /// Permits the learner to relay session reports on this connection. The number increases with
     /// each connection.
     RelayPermit(u64),
+    /// Announces that the leader supports URI identities, and whether it has enabled them.
+    UriIdentities { is_enabled: bool },
+    /// Reports to the leader whether an observer master's observer supports URI identities.
+    ObserverSupport {
+        observer: ServerId,
+        is_supported: bool,
+    },
 }
 
 impl Signal {
@@ -56,6 +63,13 @@ impl Signal {
                 is_enabled: number == 1,
             }),
             0x84 => Some(Self::ClusterId),
+            0x85 => Some(Self::UriIdentities {
+                is_enabled: number == 1,
+            }),
+            0x86 => Some(Self::ObserverSupport {
+                observer: ServerId((number >> 1).cast_signed()),
+                is_supported: number & 1 == 1,
+            }),
             0x8f => Some(Self::RelayPermit(number)),
             _ => None,
         }
@@ -69,6 +83,14 @@ impl Signal {
             Self::SessionMoved(number) => (0x82, number),
             Self::Beacon { is_enabled } => (0x83, is_enabled.into()),
             Self::ClusterId => (0x84, 0),
+            Self::UriIdentities { is_enabled } => (0x85, is_enabled.into()),
+            Self::ObserverSupport {
+                observer,
+                is_supported,
+            } => (
+                0x86,
+                (observer.0.cast_unsigned() << 1) | u64::from(is_supported),
+            ),
             Self::RelayPermit(number) => (0x8f, number),
         };
         let bits = kind << Self::NUMBER_BITS | number & Self::NUMBER_MASK;
@@ -179,6 +201,11 @@ mod tests {
             Signal::Beacon { is_enabled: true },
             Signal::Beacon { is_enabled: false },
             Signal::ClusterId,
+            Signal::UriIdentities { is_enabled: true },
+            Signal::ObserverSupport {
+                observer: ServerId(1 << 40),
+                is_supported: true,
+            },
         ] {
             assert_eq!(Signal::from_zxid(signal.to_packet().zxid), Some(signal));
         }

@@ -53,8 +53,10 @@ impl Leader {
             server,
             votes,
             accepted,
+            ..
         } = registration;
         self.handlers.on_registered(link, registration);
+        self.update_uri_identities(cx);
         self.absent.on_connected(server);
         self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
@@ -370,6 +372,7 @@ impl Leader {
         if cx.configs.has_pending_config() {
             self.activate_pending_config(cx, &ready);
         }
+        self.update_uri_identities(cx);
         self.next_heartbeat = cx.now;
         let has_beacons = cx.settings.keeps_connections || cx.settings.failure_timeout_ms.is_some();
         self.beacons = if has_beacons {
@@ -403,6 +406,7 @@ impl Leader {
         let server = self.handler_mut(link).server;
         self.reports.on_joined(server, cx.now);
         self.outrun_learners.remove(&server);
+        self.handlers.announce_uri_identities(cx, link);
         self.handlers.send_uptodate(cx, link, zxid, summary);
         if self.sends_beacons() {
             self.send_beacon(cx, link);

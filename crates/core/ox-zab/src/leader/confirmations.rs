@@ -202,7 +202,7 @@ impl Leader {
         self.confirmations.needed
     }
 
-    /// Records a learner's echo of a signal.
+    /// Records a learner's echo of a signal, or its report about an observer.
     pub(super) fn on_echo(&mut self, cx: &mut RoleContext<'_>, link: LinkId, signal: Signal) {
         let (sent, notices) = (self.confirmations.sent, self.confirmations.notices);
         let handler = self.handler_mut(link);
@@ -213,9 +213,14 @@ impl Leader {
                 self.update_report_coverage(cx);
             }
             Signal::SessionMoved(notice) if notice <= notices => handler.echoed_notice = notice,
+            Signal::ObserverSupport {
+                observer,
+                is_supported,
+            } => self.on_observer_support(cx, observer, is_supported),
             Signal::Round(_)
             | Signal::SessionMoved(_)
             | Signal::Beacon { .. }
+            | Signal::UriIdentities { .. }
             | Signal::ClusterId
             | Signal::RelayPermit(_)
             | Signal::Handover => {}

@@ -24,6 +24,7 @@ mod proposals;
 mod relayed_reports;
 mod step_down;
 mod transfer;
+mod uri_identities;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use self::confirmations::Confirmations;
 use self::higher_epochs::HigherEpochs;
 use self::relayed_reports::RelayedReports;
 use self::transfer::Transfer;
+use self::uri_identities::MemberSupport;
 use crate::broadcast::BroadcastState;
 use crate::context::RoleContext;
 use crate::event::{LinkId, PeerInput, packet_name};
@@ -122,6 +124,7 @@ pub(crate) struct Leader {
     beacons: BeaconSchedule,
     confirmations: Confirmations,
     reports: RelayedReports,
+    uri_support: MemberSupport,
     transfer: Option<Transfer>,
     /// Whether any voter has registered with this leader.
     was_reached: bool,
@@ -159,6 +162,7 @@ impl Leader {
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             reports: RelayedReports::default(),
+            uri_support: MemberSupport::default(),
             transfer: None,
             was_reached: false,
             outrun_learners: BTreeSet::new(),
@@ -212,6 +216,7 @@ impl Leader {
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             reports: RelayedReports::default(),
+            uri_support: MemberSupport::default(),
             transfer: None,
             was_reached: false,
             outrun_learners: BTreeSet::new(),
@@ -309,6 +314,8 @@ impl Leader {
             }
             self.run_heartbeat(cx, silence)?;
             self.send_relay_permits(cx);
+            // A reconfiguration may have changed the members.
+            self.update_uri_identities(cx);
         }
         self.send_beacons_if_due(cx);
         Ok(())

@@ -120,6 +120,10 @@ impl Learner {
                 self.relay = self.link.map(relay);
                 return;
             }
+            Signal::UriIdentities { is_enabled } => {
+                return cx.configs.set_uri_identities(is_enabled);
+            }
+            Signal::ObserverSupport { .. } => return,
             Signal::Round(_) => {}
         }
         let echo = QuorumPacket::with_data(PacketType::Ping, packet.zxid, Bytes::new());
@@ -299,8 +303,15 @@ impl Learner {
             .filter(|_| !self.observes);
         let observers = self.link.zip(limit).map(|(link, limit)| {
             let summary = self.summary.filter(|summary| summary.logs_moves);
-            let master =
-                ObserverMaster::new(cx, link, self.epoch, limit, summary, self.has_3_4_leader);
+            let master = ObserverMaster::new(
+                cx,
+                link,
+                self.epoch,
+                limit,
+                summary,
+                self.has_3_4_leader,
+                self.has_older_leader,
+            );
             Box::new(master)
         });
         self.phase.advance(LearnerPhase::Serving { observers });

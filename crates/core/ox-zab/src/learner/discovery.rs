@@ -12,6 +12,7 @@ use crate::epochs::PersistedEpochs;
 use crate::event::{DiskRequest, LinkId};
 use crate::handshake::{EpochAck, SNAPSHOT_REQUEST_ZXID};
 use crate::output::NetworkAction;
+use crate::uri_identities::UriAnnouncement;
 
 impl Learner {
     pub(super) fn dial_if_due(&mut self, cx: &mut RoleContext<'_>) {
@@ -56,7 +57,9 @@ impl Learner {
         let after_ms = cx.settings.init_timeout_ms();
         cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
         let zxid = Zxid::new(cx.epochs.accepted, 0);
-        cx.send(link, QuorumPacket::with_data(r#type, zxid, info.to_bytes()));
+        let mut data = info.to_bytes();
+        UriAnnouncement::append_own(cx, &mut data);
+        cx.send(link, QuorumPacket::with_data(r#type, zxid, data));
         Ok(())
     }
 

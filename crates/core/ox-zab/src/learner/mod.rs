@@ -88,6 +88,8 @@ pub(crate) struct Learner {
     confirmed: Zxid,
     /// Whether the leader runs Apache ZooKeeper 3.4, whose NEWLEADER has no configuration.
     has_3_4_leader: bool,
+    /// Whether the leader, or the observer master, has not announced support for URI identities.
+    has_older_leader: bool,
     /// Whether the leader has announced that it is about to close the connection.
     expects_handover: bool,
     beacons: Beacons,
@@ -135,6 +137,7 @@ impl Learner {
             backlogged_since: None,
             confirmed: Zxid::ZERO,
             has_3_4_leader: false,
+            has_older_leader: true,
             expects_handover: false,
             beacons: Beacons::Off,
             relay: None,
@@ -338,6 +341,10 @@ impl Learner {
 
     pub(crate) fn has_3_4_leader(&self) -> bool {
         self.has_3_4_leader
+    }
+
+    pub(crate) fn has_older_leader(&self) -> bool {
+        self.has_older_leader
     }
 
     pub(crate) fn is_observer(&self) -> bool {

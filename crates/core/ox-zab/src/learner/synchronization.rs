@@ -17,6 +17,7 @@ use crate::event::{DiskRequest, QuarantinePolicy};
 use crate::output::{CoreAction, NetworkAction};
 use crate::report::ReportKind;
 use crate::resumption::EpochSummary;
+use crate::signal::Signal;
 
 impl Learner {
     /// Handles DIFF, TRUNC or SNAP.
@@ -345,7 +346,17 @@ impl Learner {
                 self.proposed.push_back(entry);
                 Ok(())
             }
+            PacketType::Ping => {
+                if let Some(Signal::UriIdentities { is_enabled }) = Signal::from_zxid(packet.zxid) {
+                    self.has_older_leader = false;
+                    cx.configs.set_uri_identities(is_enabled);
+                }
+                Ok(())
+            }
             PacketType::UpToDate => {
+                if self.has_older_leader {
+                    cx.configs.set_uri_identities(false);
+                }
                 self.summary = EpochSummary::from_packet(&packet);
                 let commits = std::mem::take(commits);
                 self.on_up_to_date(cx, by_snapshot, commits)

@@ -145,6 +145,17 @@ impl Peer {
         matches!(&self.state, RoleState::Learning(learner) if learner.has_3_4_leader())
     }
 
+    /// Returns whether this server is a learner whose leader or observer master lacks URI
+    /// identities, as Apache ZooKeeper and Oxkeeper 0.8 do.
+    pub fn has_older_leader(&self) -> bool {
+        matches!(&self.state, RoleState::Learning(learner) if learner.has_older_leader())
+    }
+
+    /// Returns whether ACLs may name URI identities, because every member supports them.
+    pub fn uses_uri_identities(&self) -> bool {
+        self.is_standalone() || self.configs.uses_uri_identities()
+    }
+
     /// Returns whether this server is a leader that has announced that it tracks session moves.
     pub fn tracks_session_moves(&self) -> bool {
         matches!(&self.state, RoleState::Leading(leader) if leader.sends_beacons())

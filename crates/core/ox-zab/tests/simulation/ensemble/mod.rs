@@ -12,3 +12,4 @@ mod reconfig;
 mod restarted_election;
 mod stalled_leader_disk;
 mod unfollowed_leader;
+mod uri_identities;
