@@ -3,9 +3,12 @@
 //! Source: `DigestAuthenticationProvider.java`, `IPAuthenticationProvider.java`,
 //! `X509AuthenticationProvider.java`, `SASLAuthenticationProvider.java`; client-protocol.md 9.2.
 
+use std::sync::Arc;
+
 use ox_jute::decode_text;
 use ox_proto::{Acl, ClientInfo, Id};
 use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames};
+use ox_tree::acl::{URI_ID_PREFIX, is_uri_id};
 use subtle::ConstantTimeEq as _;
 
 pub(crate) mod acl;
@@ -46,9 +49,9 @@ pub struct AuthSettings {
     /// The ensemble names that the `ensemble` authentication scheme accepts, or `None` if the
     /// scheme is disabled.
     pub ensemble: Option<EnsembleNames>,
-    /// Enables the `x509` scheme, whose identities are client certificate subjects.
+    /// Enables the `x509` scheme, whose identities are the subjects or URIs of client certificates.
     pub x509: bool,
-    /// The superuser's certificate subject (`X509AuthenticationProvider.superUser`).
+    /// The superuser's `x509` identity (`X509AuthenticationProvider.superUser`).
     pub x509_super_user: Option<String>,
 }
 
@@ -140,16 +143,25 @@ impl AuthSettings {
             .collect()
     }
 
-    /// Returns the identities of a client whose trusted certificate has this subject.
-    pub fn certificate_ids(&self, subject: &str) -> Vec<Id> {
-        let is_super = !subject.is_empty() && self.x509_super_user.as_deref() == Some(subject);
-        let super_id = is_super.then(|| Id::new(SUPER_SCHEME, subject));
-        let id = self.x509.then(|| Id::new(X509_SCHEME, subject));
-        super_id
-            .into_iter()
-            .filter(|_| self.x509)
-            .chain(id)
-            .collect()
+    /// Returns the identities of a client whose trusted certificate has this subject and URI. The URI
+    /// counts only if the subject is empty, and the client then also keeps the empty subject.
+    pub fn certificate_ids(&self, subject: &str, uri: Option<&str>) -> Vec<Id> {
+        if !self.x509 {
+            return Vec::new();
+        }
+        let mut ids = Vec::new();
+        if subject.is_empty()
+            && let Some(uri) = uri
+        {
+            ids.push(Id::new(X509_SCHEME, format!("{URI_ID_PREFIX}{uri}")));
+        }
+        ids.push(Id::new(X509_SCHEME, subject));
+        let name = ids[0].id.as_str();
+        if !name.is_empty() && self.x509_super_user.as_deref() == Some(name) {
+            let super_id = Id::new(SUPER_SCHEME, name);
+            ids.insert(0, super_id);
+        }
+        ids
     }
 
     /// Returns the identities of a client that authenticated as `user`
@@ -218,7 +230,7 @@ impl AuthSettings {
             DIGEST_SCHEME => self.digest.is_some() && is_digest_id(id),
             IP_SCHEME => ox_tree::acl::is_ip_id(id),
             SASL_SCHEME => self.sasl && is_kerberos_name(id),
-            X509_SCHEME => self.x509 && x500_name::is_valid_distinguished_name(id),
+            X509_SCHEME => self.x509 && is_certificate_id(id),
             KEY_SCHEME => self.key,
             _ => false,
         }
@@ -258,6 +270,22 @@ impl AuthSettings {
             auth_scheme: id.scheme.clone(),
             user: user.to_owned(),
         }
+    }
+}
+
+/// Removes a client's URI identity, which an older leader would store for the `auth` scheme.
+#[cold]
+pub(crate) fn remove_uri_id(ids: &mut Arc<[Id]>) {
+    if ids.iter().any(is_uri_id) {
+        *ids = ids.iter().filter(|id| !is_uri_id(id)).cloned().collect();
+    }
+}
+
+/// Returns whether `id` is a distinguished name or a URI identity.
+fn is_certificate_id(id: &str) -> bool {
+    match id.strip_prefix(URI_ID_PREFIX) {
+        Some(uri) => !uri.is_empty(),
+        None => x500_name::is_valid_distinguished_name(id),
     }
 }
 
@@ -358,7 +386,7 @@ mod tests {
                 x509_super_user,
                 ..test_auth_settings()
             };
-            settings.certificate_ids(subject)
+            settings.certificate_ids(subject, None)
         };
         assert_eq!(ids(true, "CN=a"), [Id::new("x509", "CN=a")]);
         let both = [Id::new("super", "CN=root"), Id::new("x509", "CN=root")];
@@ -369,7 +397,7 @@ mod tests {
             x509_super_user: Some(String::new()),
             ..test_auth_settings()
         };
-        assert_eq!(nameless.certificate_ids(""), [Id::new("x509", "")]);
+        assert_eq!(nameless.certificate_ids("", None), [Id::new("x509", "")]);
     }
 
     #[test]
@@ -380,6 +408,8 @@ mod tests {
         };
         assert!(with.is_valid_acl_id("x509", "CN=a,O=b"));
         assert!(!with.is_valid_acl_id("x509", "a"));
+        assert!(with.is_valid_acl_id("x509", "URI:spiffe://example.org/a"));
+        assert!(!with.is_valid_acl_id("x509", "URI:"));
         assert!(!test_auth_settings().is_valid_acl_id("x509", "CN=a,O=b"));
     }
 

@@ -7,6 +7,20 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ox_proto::{Acl, Id};
 
+/// The prefix of an `x509` identity that is a certificate's URI. No subject begins with it, because
+/// the type of an attribute has no colon.
+pub const URI_ID_PREFIX: &str = "URI:";
+
+/// Returns whether `id` identifies a certificate by its URI.
+pub fn is_uri_id(id: &Id) -> bool {
+    id.scheme == "x509" && id.id.starts_with(URI_ID_PREFIX)
+}
+
+/// Returns whether `id` is the identity that all certificates with an empty subject share.
+pub fn is_empty_subject_id(id: &Id) -> bool {
+    id.scheme == "x509" && id.id.is_empty()
+}
+
 /// Returns whether `acl` grants `ids` any permission in `perm_mask`. An empty ACL grants
 /// everything, as does an identity with the `super` scheme.
 pub fn grants_permission(acl: &[Acl], perm_mask: i32, ids: &[Id]) -> bool {

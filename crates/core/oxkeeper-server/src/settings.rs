@@ -20,7 +20,7 @@ use ox_tree::TreeOptions;
 use ox_txnlog::LogConfig;
 use ox_zab::{
     ElectionTiming, InitialMembership, LeaderSettings, ObserverSettings, PersistedEpochs,
-    ZabSettings,
+    UriIdentitySupport, ZabSettings,
 };
 use ox_zab_net::{ElectionSettings, LinkSettings};
 use parking_lot::Mutex;
@@ -226,6 +226,11 @@ pub(crate) fn zab_settings(config: &Config, store: &StoreSettings, seed: u64) ->
         keeps_connections: leader.keeps_connections,
         failure_timeout_ms: leader.failure_timeout.map(duration_ms),
         supports_overtaking: true,
+        uri_identities: if config.tls.x509 {
+            UriIdentitySupport::Used
+        } else {
+            UriIdentitySupport::Unused
+        },
         leader: LeaderSettings {
             max_wait_for_epoch_ms: leader.max_time_to_wait_for_epoch.map(duration_ms),
             max_concurrent_snap_syncs: saturating_usize(leader.max_concurrent_snap_syncs),

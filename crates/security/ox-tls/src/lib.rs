@@ -26,7 +26,7 @@ pub use client::{ClientSettings, TlsClient};
 pub use context::{LoadError, TlsContext};
 pub use handshake::HandshakeError;
 pub use host::HostVerificationRules;
-pub use name::{certificate_expiry_ms, certificate_subject};
+pub use name::{certificate_expiry_ms, certificate_subject, certificate_uri};
 pub use own_certificate::{CertificateCheck, CertificateFailure};
 pub use ox_secret::Secret;
 pub use quorum::{

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, FromDer, Tag, ToDer};
-use x509_parser::prelude::{AttributeTypeAndValue, X509Certificate, X509Name};
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate, X509Name};
 
 /// The maximum length of a distinguished name in log and error messages, in characters. The length
 /// is limited because the names come from untrusted peers.
@@ -31,6 +31,16 @@ const ATTRIBUTE_KEYWORDS: &[(&str, &str)] = &[
 pub fn certificate_subject(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(to_rfc2253(certificate.subject()))
+}
+
+/// Returns the first URI among the certificate's subject alternative names, such as a SPIFFE ID.
+pub fn certificate_uri(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let names = certificate.subject_alternative_name().ok()??.value;
+    names.general_names.iter().find_map(|name| match name {
+        GeneralName::URI(uri) if !uri.is_empty() => Some((*uri).to_owned()),
+        _ => None,
+    })
 }
 
 /// Returns when the certificate expires, in Unix milliseconds, or `None` if it cannot be parsed.

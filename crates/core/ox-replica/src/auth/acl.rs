@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ox_proto::{Acl, ErrorCode, Id, RawAcl};
+use ox_tree::acl::{is_empty_subject_id, is_uri_id};
 
 use crate::auth::AuthSettings;
 
@@ -14,12 +15,13 @@ const ENTRY_OVERHEAD_BYTES: usize = 12;
 
 /// Validates the ACL in a request, expands its `auth` entries to the client's identities `ids`, and
 /// returns the ACL to store. Fails if the expansion would make the encoded ACL larger than about
-/// `max_size` bytes.
+/// `max_size` bytes. The result names a URI identity only with `uses_uri_identities`.
 pub(crate) fn resolve_acl(
     settings: &AuthSettings,
     request_acl: Option<&[RawAcl]>,
     ids: &[Id],
     max_size: usize,
+    uses_uri_identities: bool,
 ) -> Result<Vec<Acl>, ErrorCode> {
     let mut acl = Vec::new();
     let mut size = 0;
@@ -42,7 +44,15 @@ pub(crate) fn resolve_acl(
             ("world", None) => return Err(ErrorCode::MarshallingError),
             ("world", Some("anyone")) => push(&mut acl, Acl::world(entry.perms))?,
             ("auth", _) => {
-                let mut proven = ids.iter().filter(|id| settings.is_authenticated(id));
+                // A client with a URI identity also has the empty subject. Only one is stored.
+                let is_omitted = if uses_uri_identities && ids.iter().any(is_uri_id) {
+                    is_empty_subject_id
+                } else {
+                    is_uri_id
+                };
+                let mut proven = ids
+                    .iter()
+                    .filter(|id| settings.is_authenticated(id) && !is_omitted(id));
                 let first = proven.next().ok_or(ErrorCode::InvalidAcl)?;
                 for id in [first].into_iter().chain(proven) {
                     push(
@@ -55,13 +65,12 @@ pub(crate) fn resolve_acl(
                 }
             }
             (scheme, Some(id)) if settings.is_valid_acl_id(scheme, id) => {
-                push(
-                    &mut acl,
-                    Acl {
-                        perms: entry.perms,
-                        id: Id::new(scheme, id),
-                    },
-                )?;
+                let id = Id::new(scheme, id);
+                if !uses_uri_identities && is_uri_id(&id) {
+                    return Err(ErrorCode::InvalidAcl);
+                }
+                let perms = entry.perms;
+                push(&mut acl, Acl { perms, id })?;
             }
             // Apache ZooKeeper passes the null ID to the provider, which does not expect it.
             (scheme, None) if settings.has_provider(scheme) => {
@@ -194,7 +203,7 @@ mod tests {
             })
             .collect();
         assert_eq!(
-            resolve_acl(&settings, Some(&request_acl), ids, 1000).as_deref(),
+            resolve_acl(&settings, Some(&request_acl), ids, 1000, true).as_deref(),
             expected.as_ref().copied()
         );
     }
@@ -203,7 +212,7 @@ mod tests {
     fn empty_or_missing_acl_is_invalid() {
         assert_resolved_acl(&[], &[], Err(ErrorCode::InvalidAcl));
         assert_eq!(
-            resolve_acl(&AuthSettings::default(), None, &[], 1000),
+            resolve_acl(&AuthSettings::default(), None, &[], 1000, true),
             Err(ErrorCode::InvalidAcl)
         );
     }

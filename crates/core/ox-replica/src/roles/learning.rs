@@ -16,6 +16,7 @@ use ox_proto::{
 };
 use ox_session::ClientId;
 
+use crate::auth::remove_uri_id;
 use crate::event_context::{EventContext, PendingConnect, ProposalOrigin};
 use crate::protocol::clickhouse::forward;
 use crate::protocol::request::{ClientRequest, RequestPayload};
@@ -230,9 +231,15 @@ impl LearnerRole {
     ) {
         let mut op = request.op;
         if let RequestPayload::Request(Request::Write(write)) = &request.work
-            && context.peer.has_3_4_leader()
+            && context.peer.has_older_leader()
         {
-            match opcode_for_3_4(op, write) {
+            remove_uri_id(&mut request.ids);
+            let understood = if context.peer.has_3_4_leader() {
+                opcode_for_3_4(op, write)
+            } else {
+                Ok(op)
+            };
+            match understood {
                 Ok(understood) => op = understood,
                 Err(error) => {
                     if context.settings.audit

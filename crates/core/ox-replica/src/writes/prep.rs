@@ -533,7 +533,13 @@ impl TxnPreparer {
     ) -> Result<Vec<Acl>, ErrorCode> {
         match acl::take_world_acl(request_acl) {
             Some(acl) => Ok(acl),
-            None => acl::resolve_acl(&self.auth, request_acl.as_deref(), cx.ids, self.max_record),
+            None => acl::resolve_acl(
+                &self.auth,
+                request_acl.as_deref(),
+                cx.ids,
+                self.max_record,
+                cx.members.uses_uri_identities(),
+            ),
         }
     }
 

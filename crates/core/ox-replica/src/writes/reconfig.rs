@@ -31,6 +31,11 @@ impl<'a> ReconfigPlanner<'a> {
         }
     }
 
+    /// Returns whether the members allow ACLs to name URI identities.
+    pub(crate) fn uses_uri_identities(&self) -> bool {
+        self.peer.uses_uri_identities()
+    }
+
     /// Returns the ensemble configuration that would result from a reconfiguration request.
     pub(crate) fn compute_new_config(
         &self,

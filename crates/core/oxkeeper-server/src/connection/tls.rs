@@ -182,8 +182,11 @@ fn certificate_ids(
         let error = "cannot parse the subject of the client certificate";
         return Err(HandshakeError::Io(io::Error::other(error)));
     };
-    let ids = context.security.auth.certificate_ids(&subject);
-    tracing::info!(client = %client.address, "Authenticated Id '{subject}' for Scheme 'x509'");
+    let uri = ox_tls::certificate_uri(client_certificate);
+    let auth = &context.security.auth;
+    let ids = auth.certificate_ids(&subject, uri.as_deref());
+    let name = ids.first().map_or(&subject, |id| &id.id);
+    tracing::info!(client = %client.address, "Authenticated Id '{name}' for Scheme 'x509'");
     Ok(ids)
 }
 

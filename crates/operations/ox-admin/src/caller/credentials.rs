@@ -135,10 +135,13 @@ impl<'a> RequestCredentials<'a> {
     fn verified_certificate_ids(&self, context: &ServerContext) -> Option<Vec<Id>> {
         let chain = &self.from.certificates;
         let trust = context.security.x509_trust.as_ref()?;
-        let subject = ox_tls::certificate_subject(chain.first()?)?;
+        let own = chain.first()?;
+        let subject = ox_tls::certificate_subject(own)?;
+        let uri = ox_tls::certificate_uri(own);
+        let auth = &context.security.auth;
         trust
             .trusts_client(chain)
-            .then(|| context.security.auth.certificate_ids(&subject))
+            .then(|| auth.certificate_ids(&subject, uri.as_deref()))
     }
 
     /// Returns the identities that the `Authorization` header authenticates. `digest user:password`
