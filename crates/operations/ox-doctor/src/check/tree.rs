@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use ox_proto::{Acl, Zxid, path};
 use ox_toolkit::snapshot::{PartSink, SnapshotItem, SnapshotItemParser, SnapshotZnode};
+use ox_tree::acl::is_empty_subject_id;
 use ox_tree::{SEQUENCE_WARNING_THRESHOLD, StatsTrack, accepts_quota_data};
 use ox_txnlog::{CallerError, RealDisk, SnapshotFile, SnapshotTail, load_snapshot};
 
@@ -38,6 +39,7 @@ pub(super) struct TreeChecker {
     max_list_len: usize,
     unusable: AffectedPaths,
     exposed: AffectedPaths,
+    shared: AffectedPaths,
     poison: AffectedPaths,
     /// The quotas, by the path that they apply to.
     quotas: BTreeMap<String, QuotaUsage>,
@@ -127,6 +129,12 @@ impl TreeChecker {
         {
             self.unusable.add(path);
         }
+        if znode
+            .acl
+            .is_some_and(|acl| acl.iter().any(grants_empty_subject_access))
+        {
+            self.shared.add(path);
+        }
         if let Some(parent) = self.branch.last_mut() {
             /// The size of the length prefix of each serialized child name, in bytes.
             const LENGTH_PREFIX_BYTES: usize = 4;
@@ -215,6 +223,9 @@ impl TreeChecker {
             .report_if_any(Finding::new_warning(Id::Auth1, text), file, report);
         let text = "znodes that are open to world:anyone although their parent is restricted";
         self.exposed
+            .report_if_any(Finding::new_warning(Id::Expose1, text), file, report);
+        let text = "znodes whose ACL is shared by all certificates with an empty subject";
+        self.shared
             .report_if_any(Finding::new_warning(Id::Expose1, text), file, report);
         let text = "Apache ZooKeeper cannot load these quota nodes";
         self.poison
@@ -315,6 +326,10 @@ fn grants_world_access(acl: &Acl) -> bool {
 
 fn grants_world_all(acl: &Acl) -> bool {
     is_world_anyone(acl) && acl.perms & Acl::ALL == Acl::ALL
+}
+
+fn grants_empty_subject_access(acl: &Acl) -> bool {
+    is_empty_subject_id(&acl.id) && acl.perms != 0
 }
 
 /// Returns whether any client can match the ACL entry. Custom schemes are assumed to be usable.

@@ -6,6 +6,7 @@ mod data;
 mod layout;
 mod old_versions;
 mod permissions;
+mod uri_identities;
 
 use std::fmt::Display;
 use std::fs::File;
@@ -95,6 +96,9 @@ fn check(arguments: &RollbackCheckArgs) -> Result<String, Obstacle> {
     let layout = Layout::read(&arguments.config)?;
     permissions::check(&dirs)?;
     let store = data::check(&layout, &dirs)?;
+    if let Some(warning) = uri_identities::describe_entries(&store.state.tree) {
+        output::print_warnings(&[warning]);
+    }
     let unreadable = old_versions::find_unreadable_data(&dirs, &store)?.into_iter();
     for (minor, obstacle) in unreadable.chain(old_versions::find_dynamic_config(&layout)) {
         match arguments.apache_version {

@@ -348,3 +348,28 @@ fn acl_finding_is_marked_if_snapshot_is_outdated() {
     );
     assert!(is_marked());
 }
+
+#[test]
+fn acl_for_the_empty_subject_is_reported_as_shared() {
+    let (root, dirs, mut tree) = create_test_data_dir();
+    let create = |(path, id): (&str, &str)| {
+        Txn::Create(CreateTxn {
+            path: path.to_owned(),
+            acl: vec![Acl {
+                perms: Acl::ALL,
+                id: ox_proto::Id::new("x509", id),
+            }],
+            parent_cversion: -1,
+            ..CreateTxn::default()
+        })
+    };
+    let znodes = [("/a", "CN=a"), ("/b", ""), ("/c", "URI:spiffe://c")];
+    write_log(&dirs, &mut tree, Zxid(1), znodes.map(create).into());
+    write_tree_snapshot(&dirs, &tree, 3);
+    let report = check_offline_targets(&[CheckTarget::Directory(server_dirs(&root))], false, 0);
+    let [finding] = &report.findings[..] else {
+        panic!("{report:?}");
+    };
+    assert_eq!(finding.id, Id::Expose1);
+    assert!(finding.what.ends_with("empty subject: /b"), "{finding:?}");
+}
