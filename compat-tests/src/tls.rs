@@ -17,13 +17,17 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
+/// The `x509` identities of [`TransportSecurity::FirstUri`] and [`TransportSecurity::SecondUri`].
+pub const FIRST_URI_ID: &str = "URI:spiffe://example.org/ns/a/sa/app";
+pub const SECOND_URI_ID: &str = "URI:spiffe://example.org/ns/b/sa/app";
+
 /// A connection with or without TLS.
 pub trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
 /// How a connection is secured.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportSecurity {
     Plaintext,
     /// TLS without a client certificate.
@@ -32,6 +36,15 @@ pub enum TransportSecurity {
     Alice,
     /// TLS with a client certificate for `CN=Alice`, issued by a CA that only the HTTP ports trust.
     OtherAuthority,
+    /// TLS with a trusted SPIFFE certificate, whose subject is empty.
+    FirstUri,
+    SecondUri,
+    /// TLS with a trusted certificate that has the first URI, also as its common name.
+    SubjectLikeUri,
+    /// TLS with a trusted certificate that has an empty subject, and the URI `CN=Alice`.
+    UriLikeSubject,
+    /// TLS with a trusted certificate that has an empty subject, and only a DNS name.
+    WithoutSubjectOrUri,
 }
 
 /// Two CAs, and the certificates of a server and its clients.
@@ -66,6 +79,28 @@ impl TestCertificates {
                 all.build_client_config(Some("other")),
             ),
         ];
+        let uri_as_subject = format!("/CN={}", FIRST_URI_ID.replace('/', "\\/"));
+        for (security, subject, alt_name) in [
+            (TransportSecurity::FirstUri, "/", FIRST_URI_ID),
+            (TransportSecurity::SecondUri, "/", SECOND_URI_ID),
+            (
+                TransportSecurity::SubjectLikeUri,
+                &*uri_as_subject,
+                FIRST_URI_ID,
+            ),
+            (TransportSecurity::UriLikeSubject, "/", "URI:CN=Alice"),
+            (
+                TransportSecurity::WithoutSubjectOrUri,
+                "/",
+                "DNS:app.example.org",
+            ),
+        ] {
+            let name = format!("{security:?}");
+            let alt_name = format!("critical,{alt_name}");
+            all.issue_with_names(&name, subject, &alt_name, Some("clients"));
+            let config = all.build_client_config(Some(&name));
+            all.configs.push((security, config));
+        }
         Ok(all)
     }
 
@@ -74,14 +109,18 @@ impl TestCertificates {
     }
 
     fn issue_certificate(&self, name: &str, common_name: &str, issuer: Option<&str>) {
+        self.issue_with_names(name, &format!("/CN={common_name}"), "IP:127.0.0.1", issuer);
+    }
+
+    fn issue_with_names(&self, name: &str, subject: &str, alt_name: &str, issuer: Option<&str>) {
         let mut arguments = format!(
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 \
-             -subj /CN={common_name} -keyout {name}.key -out {name}.crt"
+             -subj {subject} -keyout {name}.key -out {name}.crt"
         );
         if let Some(issuer) = issuer {
             arguments += &format!(
                 " -CA {issuer}.crt -CAkey {issuer}.key -addext basicConstraints=CA:FALSE \
-                 -addext subjectAltName=IP:127.0.0.1"
+                 -addext subjectAltName={alt_name}"
             );
         }
         Command::new("openssl")

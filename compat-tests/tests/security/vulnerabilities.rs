@@ -28,6 +28,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = test_cases![
         access::access_matrix_leaks_no_secret,
         access::access_exceptions_are_in_the_threat_model,
+        access::uri_identities::uri_identities_and_subjects_never_match,
+        access::uri_identities::released_members_delay_uri_identities,
+        access::uri_identities::apache_members_delay_uri_identities,
         cve_2025_58457_snapshot_and_restore_need_every_permission,
         cve_2024_51504_forwarded_header_is_ignored,
         cve_2024_23944_watches_require_read_permission,

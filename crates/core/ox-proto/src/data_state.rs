@@ -213,6 +213,8 @@ pub struct DataDirMetadata {
     pub proposed_cluster: ClusterId,
     /// The voters that are known to have held this data.
     pub joined_voters: ServerSet,
+    /// Whether the last leader had enabled URI identities.
+    pub uses_uri_identities: bool,
 }
 
 /// The state of a server's stored data, which the server appends to each of its leader election

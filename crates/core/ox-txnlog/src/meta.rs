@@ -148,6 +148,7 @@ impl MetadataRecord {
             state,
             proposed_cluster,
             joined_voters,
+            uses_uri_identities,
         } = self.metadata;
         let (name, reason) = state.state_and_reason_labels();
         let ClusterId { ensemble, branch } = lineage.cluster;
@@ -168,6 +169,9 @@ impl MetadataRecord {
         if !joined_voters.is_empty() {
             let ids = Vec::from_iter(joined_voters.low_bytes().map(|id| id.to_string()));
             text += &format!("joined_voters={}\n", ids.join(" "));
+        }
+        if uses_uri_identities {
+            text += "uri_identities=true\n";
         }
         if let Some(Zxid(zxid)) = self.stopped_at {
             text += &format!("stopped_at={zxid:x}\n");
@@ -226,6 +230,7 @@ impl MetadataRecord {
                 state,
                 proposed_cluster,
                 joined_voters,
+                uses_uri_identities: find_value_by_key(body, "uri_identities") == Some("true"),
             },
             epoch: epoch.try_into().ok()?,
             stopped_at,

@@ -385,6 +385,9 @@ impl Peer {
             PeerInput::SnapshotReceived { .. } => self.needs_reload = true,
             PeerInput::Flushed(zxid) => self.history.mark_flushed(zxid),
             PeerInput::Done(done) => self.on_disk_completion(now, done),
+            PeerInput::Timeout { .. } if matches!(self.state, RoleState::Leading(_)) => {
+                self.store_uri_identities(now, self.configs.uses_uri_identities());
+            }
             PeerInput::Accepted { .. }
             | PeerInput::AcceptedObserver { .. }
             | PeerInput::Relay { .. }
@@ -626,6 +629,7 @@ impl Peer {
             it.on_started_serving();
             it.store_term_history(view);
         });
+        self.store_uri_identities(now, self.configs.uses_uri_identities());
     }
 
     /// Passes changed configurations to the election and to the observer master selector.

@@ -21,12 +21,12 @@ pub(super) struct Caller {
     source: Ipv4Addr,
     pub(super) is_proxied: bool,
     pub(super) has_invalid_login: bool,
-    security: TransportSecurity,
+    pub(super) security: TransportSecurity,
     /// The authentication scheme and secret that the caller logs in with, if any.
     login: Option<(&'static str, &'static str)>,
 }
 
-const ANONYMOUS_CALLER: Caller = Caller {
+pub(super) const ANONYMOUS_CALLER: Caller = Caller {
     name: "anonymous",
     source: Ipv4Addr::LOCALHOST,
     is_proxied: false,
@@ -83,6 +83,16 @@ pub(super) const ALL_CALLERS: &[Caller] = &[
     Caller {
         name: "certificate from another CA",
         security: TransportSecurity::OtherAuthority,
+        ..ANONYMOUS_CALLER
+    },
+    Caller {
+        name: "first URI",
+        security: TransportSecurity::FirstUri,
+        ..ANONYMOUS_CALLER
+    },
+    Caller {
+        name: "second URI",
+        security: TransportSecurity::SecondUri,
         ..ANONYMOUS_CALLER
     },
     SUPERUSER_CALLER,

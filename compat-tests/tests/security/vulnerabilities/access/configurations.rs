@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::path::Path;
 
 use compat_tests::ensemble::wait_for;
 use compat_tests::http::loopback_address;
@@ -17,6 +18,8 @@ const JAAS_CONFIG: &str = r#"Server { org.apache.zookeeper.server.auth.DigestLog
 pub(super) struct SecurityConfiguration {
     pub(super) name: &'static str,
     pub(super) restricts_root: bool,
+    /// Whether the server follows a second member.
+    is_follower: bool,
     has_plain_port: bool,
     /// The value of `ssl.clientAuth` for the secure client port.
     client_auth: &'static str,
@@ -26,6 +29,7 @@ pub(super) struct SecurityConfiguration {
 const TRUST_PROXY_SETTING: (&str, &str) = ("IPAuthenticationProvider.usexforwardedfor", "true");
 const ENSEMBLE_MODE_SETTING: (&str, &str) = ("standaloneEnabled", "false");
 const PUBLIC_DETAILS_SETTING: (&str, &str) = ("admin.consolePublicDetails", "true");
+const SKIP_ACL_SETTING: (&str, &str) = ("skipACL", "yes");
 const ENFORCE_AUTH_SETTING: (&str, &str) = ("enforce.auth.enabled", "true");
 
 const fn new(
@@ -37,6 +41,7 @@ const fn new(
     SecurityConfiguration {
         name,
         restricts_root: false,
+        is_follower: false,
         has_plain_port,
         client_auth,
         lines,
@@ -45,16 +50,25 @@ const fn new(
 
 pub(super) const SECURITY_CONFIGURATIONS: &[SecurityConfiguration] = &[
     new(
-        "ACLs only, in an ensemble",
+        "ACLs only, on a leader",
         true,
         "want",
         &[ENSEMBLE_MODE_SETTING],
     ),
     SecurityConfiguration {
+        is_follower: true,
+        ..new(
+            "ACLs only, on a follower",
+            true,
+            "want",
+            &[ENSEMBLE_MODE_SETTING],
+        )
+    },
+    SecurityConfiguration {
         restricts_root: true,
         ..new("restricted root", true, "want", &[PUBLIC_DETAILS_SETTING])
     },
-    new("skipACL", true, "want", &[("skipACL", "yes")]),
+    new("skipACL", true, "want", &[SKIP_ACL_SETTING]),
     new(
         "behind a proxy",
         true,
@@ -100,6 +114,8 @@ pub(super) struct RunningServer<'a> {
     pub(super) metrics: ReservedPort,
     /// The quorum and election ports.
     pub(super) members: Vec<ReservedPort>,
+    /// The leader of a follower, and its quorum and election ports.
+    _leader: Option<(Server, [ReservedPort; 2])>,
     _home: TempDir,
 }
 
@@ -110,6 +126,10 @@ impl SecurityConfiguration {
 
     pub(super) fn has_public_details(&self) -> bool {
         self.lines.contains(&PUBLIC_DETAILS_SETTING)
+    }
+
+    pub(super) fn checks_certificate_acls(&self) -> bool {
+        self.client_auth != "none" && !self.lines.contains(&SKIP_ACL_SETTING)
     }
 
     pub(super) fn has_plaintext_and_mutual_tls(&self) -> bool {
@@ -151,11 +171,22 @@ impl SecurityConfiguration {
              metricsProvider.ssl.keyStore.location={key} metricsProvider.ssl.trustStore.location={both}",
             self.client_auth
         );
+        let jaas = jaas.display().to_string();
         let mut members = Vec::new();
+        let mut leader = None;
         if self.lines.contains(&ENSEMBLE_MODE_SETTING) {
             members = vec![ReservedPort::reserve(), ReservedPort::reserve()];
             let (quorum, election) = (members[0].number(), members[1].number());
-            text += &format!(" initLimit=10 syncLimit=10 server.1=127.0.0.1:{quorum}:{election}");
+            let mut ensemble =
+                format!(" initLimit=10 syncLimit=10 server.1=127.0.0.1:{quorum}:{election}");
+            if self.is_follower {
+                let ports = [(); 2].map(|()| ReservedPort::reserve());
+                let [quorum, election] = ports.each_ref().map(ReservedPort::number);
+                ensemble += &format!(" server.2=127.0.0.1:{quorum}:{election}");
+                let server = spawn_leader(&home.path().join("leader"), &jaas, &ensemble)?;
+                leader = Some((server, ports));
+            }
+            text += &ensemble;
             fs::create_dir(home.path().join("data")).expect("create the directory");
             fs::write(home.path().join("data/myid"), "1").expect("write the file");
         }
@@ -163,10 +194,7 @@ impl SecurityConfiguration {
             text += &format!(" clientPort={} clientPortAddress=127.0.0.1", plain.number());
         }
         let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
-            .with_property(
-                "java.security.auth.login.config",
-                &jaas.display().to_string(),
-            )
+            .with_property("java.security.auth.login.config", &jaas)
             // This keeps the harness from adding a plaintext port.
             .with_port_in_server_line(secure_port);
         let lines = text
@@ -181,6 +209,15 @@ impl SecurityConfiguration {
             let response = compat_tests::http::get(admin_port, "ruok");
             response.parse_json()["error"].is_null().then_some(())
         });
+        if self.lines.contains(&ENSEMBLE_MODE_SETTING) {
+            let role = if self.is_follower {
+                "follower"
+            } else {
+                "leader"
+            };
+            let response = compat_tests::http::get(admin_port, "monitor");
+            assert_eq!(response.parse_json()["server_state"], role);
+        }
         Ok(RunningServer {
             configuration: self,
             certificates,
@@ -190,7 +227,29 @@ impl SecurityConfiguration {
             admin,
             metrics,
             members,
+            _leader: leader,
             _home: home,
         })
     }
+}
+
+/// Starts member 2, which wins the election because of its ID. `ensemble` holds the members' settings.
+fn spawn_leader(home: &Path, jaas: &str, ensemble: &str) -> Result<Server, SkipReason> {
+    let mut setup = ServerSetup::new(ServerKind::Oxkeeper, home)
+        .with_property("java.security.auth.login.config", jaas)
+        .with_config("preAllocSize", "64")
+        .with_config("maxSessionTimeout", "600000");
+    for provider in ["SASL", "Key", "X509"] {
+        let class = format!("org.apache.zookeeper.server.auth.{provider}AuthenticationProvider");
+        setup = setup.with_config(&format!("authProvider.{provider}"), &class);
+    }
+    for (key, value) in ensemble
+        .split_whitespace()
+        .filter_map(|line| line.split_once('='))
+    {
+        setup = setup.with_config(key, value);
+    }
+    fs::create_dir(home.join("data")).expect("create the directory");
+    fs::write(home.join("data/myid"), "2").expect("write the file");
+    setup.spawn()
 }

@@ -9,6 +9,7 @@ mod client_credentials;
 mod configurations;
 mod route_rules;
 mod secrets;
+pub(crate) mod uri_identities;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -34,6 +35,11 @@ pub(crate) fn access_matrix_leaks_no_secret() -> Result<(), SkipReason> {
             .iter()
             .map(|caller| planted.secrets_readable_on_client_port(&running, caller))
             .collect();
+        for (caller, readable) in ALL_CALLERS.iter().zip(&readable) {
+            if configuration.checks_certificate_acls() && caller.name != SUPERUSER_CALLER.name {
+                secrets::assert_uri_identities_are_distinct(caller, readable);
+            }
+        }
         for row in ROUTE_CASES {
             if row.site == EndpointKind::Metrics {
                 planted.read_until_reported_as_hot_paths(&running);

@@ -6,7 +6,7 @@ use std::io;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use compat_tests::ensemble::wait_for;
-use compat_tests::tls::Stream;
+use compat_tests::tls::{FIRST_URI_ID, SECOND_URI_ID, Stream, TransportSecurity};
 use compat_tests::wire::{
     AclEntry, EPHEMERAL, JuteReader, JuteWriter, OPEN_ACL, create_body_with_acl, op, read_body,
     set_acl_body, set_data_body, version_body,
@@ -16,11 +16,13 @@ use super::client_credentials::{Caller, ClientSession, SUPERUSER_CALLER, assert_
 use super::configurations::RunningServer;
 
 /// The top-level test znodes and their ACL entries, one for each kind of ACL.
-const PROTECTED_ZNODES: [(&str, AclEntry<'static>); 7] = [
+const PROTECTED_ZNODES: [(&str, AclEntry<'static>); 9] = [
     ("open", (31, "world", "anyone")),
     ("digest", (31, "digest", "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=")),
     ("sasl", (31, "sasl", "bob")),
     ("x509", (31, "x509", "CN=Alice")),
+    ("first-uri", (31, "x509", FIRST_URI_ID)),
+    ("second-uri", (31, "x509", SECOND_URI_ID)),
     ("key", (31, "key", "")),
     ("proxy", (31, "ip", "127.0.0.1")),
     ("remote", (31, "ip", "127.0.0.9")),
@@ -55,6 +57,19 @@ pub(super) struct TestSecret {
 fn make_secret(class: SecretClass, acl_name: &str) -> TestSecret {
     let text = format!("secret-{class:?}-{acl_name}");
     TestSecret { class, text }
+}
+
+/// Asserts that a caller other than the superuser reads a URI identity's value on the client port
+/// exactly if it has that certificate, provided that it can read anything.
+pub(super) fn assert_uri_identities_are_distinct(caller: &Caller, readable: &BTreeSet<TestSecret>) {
+    let reads = |acl_name| readable.contains(&make_secret(SecretClass::Value, acl_name));
+    for (acl_name, owner) in [
+        ("first-uri", TransportSecurity::FirstUri),
+        ("second-uri", TransportSecurity::SecondUri),
+    ] {
+        let expected = caller.security == owner && reads("open");
+        assert_eq!(reads(acl_name), expected, "{}, {acl_name}", caller.name);
+    }
 }
 
 /// Returns the path of the ephemeral znode in an ACL-protected subtree. The znode is two levels

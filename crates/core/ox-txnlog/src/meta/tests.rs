@@ -30,6 +30,7 @@ fn build_metadata_record(state: DataState) -> MetadataRecord {
             state,
             proposed_cluster: ClusterId::new(9),
             joined_voters: [1, 2, 255].map(ServerId).into_iter().collect(),
+            uses_uri_identities: true,
         },
         epoch: 4,
         stopped_at: Some(tip.zxid),

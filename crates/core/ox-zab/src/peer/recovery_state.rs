@@ -12,7 +12,8 @@ use crate::recovery::{
     DataStateReport, MemberView, Recovery, RecoveryEffect, RoleView, StartupState, VoterWait,
     min_recovery_epoch,
 };
-use crate::signal::announced_cluster_id;
+use crate::signal::{Signal, announced_cluster_id};
+use crate::uri_identities::UriIdentitySupport;
 
 impl RoleState {
     fn announce_status(&mut self, cx: &mut RoleContext<'_>, only_withheld: bool) {
@@ -30,7 +31,16 @@ impl Peer {
         if let DataState::Authoritative(_) = startup.metadata.state {
             self.min_epoch = min_recovery_epoch(startup.now_ms);
         }
+        self.configs
+            .set_uri_identities(startup.metadata.uses_uri_identities);
         self.recovery.on_startup(startup);
+    }
+
+    /// Stores whether URI identities are enabled, so that a restart of the whole ensemble need not
+    /// wait for every member. A member whose clients have no certificates stores nothing.
+    pub(super) fn store_uri_identities(&mut self, now: MonotonicMs, is_enabled: bool) {
+        let is_used = self.settings.uri_identities == UriIdentitySupport::Used;
+        self.with_recovery(now, |it, _| it.on_uri_identities(is_used && is_enabled));
     }
 
     /// Records the tree digest once all committed transactions have been applied. `digest` is 0 if
@@ -203,6 +213,10 @@ impl Peer {
                             it.on_announcement(view, cluster, status);
                             it.store_term_history(view);
                         });
+                    } else if let Some(Signal::UriIdentities { is_enabled }) =
+                        Signal::from_zxid(packet.zxid)
+                    {
+                        self.store_uri_identities(now, is_enabled);
                     }
                 }
                 _ => {}

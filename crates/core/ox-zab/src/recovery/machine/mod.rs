@@ -174,6 +174,14 @@ impl Recovery {
         });
     }
 
+    /// Stores the leader's decision about URI identities, if it has changed.
+    pub(crate) fn on_uri_identities(&mut self, uses_uri_identities: bool) {
+        self.store(DataDirMetadata {
+            uses_uri_identities,
+            ..self.startup.metadata
+        });
+    }
+
     pub(crate) fn take_effects(&mut self) -> Vec<RecoveryEffect> {
         std::mem::take(&mut self.effects)
     }
