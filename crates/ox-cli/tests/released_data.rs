@@ -49,6 +49,7 @@ releases! {
     v0_5 = "0.5": ensemble_opens, standalone_opens, backups_open, export_imports;
     v0_6 = "0.6": ensemble_opens, standalone_opens, backups_open, export_imports;
     v0_7 = "0.7": ensemble_opens, standalone_opens, backups_open, export_imports;
+    v0_8 = "0.8": ensemble_opens, standalone_opens, backups_open, export_imports;
 }
 
 /// The second start reads the files as the first one has migrated them.
