@@ -527,6 +527,24 @@ impl Ensemble {
         }
     }
 
+    /// Waits until each running Oxkeeper member has recorded that all running members have joined.
+    #[track_caller]
+    pub fn wait_for_joined_voters(&self) {
+        let running = self.active_members();
+        let ids = Vec::from_iter(running.iter().map(ToString::to_string)).join(" ");
+        let line = format!("\njoined_voters={ids}\n");
+        for sid in running {
+            let path = self.data_dir(sid).join("oxkeeper.meta");
+            if self.server_kind(sid) == ServerKind::Oxkeeper {
+                wait_for("the joined voters", || {
+                    fs::read_to_string(&path)
+                        .ok()
+                        .filter(|text| text.contains(&line))
+                });
+            }
+        }
+    }
+
     /// Waits until all active members have the same last zxid. There must be no concurrent writes.
     #[track_caller]
     pub fn wait_for_same_zxid(&self) -> i64 {

@@ -3,9 +3,7 @@
 
 use std::fs;
 
-use compat_tests::ensemble::{
-    Ensemble, EnsembleBuilder, ServerId, wait_for, wait_for_stored_cluster_id,
-};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for_stored_cluster_id};
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::expect_exit;
 use compat_tests::server::ServerKind;
@@ -57,23 +55,6 @@ fn create(ensemble: &Ensemble, path: &str) {
     Client::connect(ensemble.client_address(leader)).create(path, b"", 0);
 }
 
-/// Waits until each running Oxkeeper member has recorded that all running members have joined.
-fn wait_for_joined_voters(ensemble: &Ensemble) {
-    let running = ensemble.active_members();
-    let ids = Vec::from_iter(running.iter().map(ToString::to_string)).join(" ");
-    let line = format!("\njoined_voters={ids}\n");
-    for sid in running {
-        let path = ensemble.data_dir(sid).join("oxkeeper.meta");
-        if ensemble.server_kind(sid) == ServerKind::Oxkeeper {
-            wait_for("the joined voters", || {
-                fs::read_to_string(&path)
-                    .ok()
-                    .filter(|text| text.contains(&line))
-            });
-        }
-    }
-}
-
 fn wipe(ensemble: &Ensemble, sid: ServerId) {
     fs::remove_dir_all(ensemble.data_dir(sid)).expect("remove the directory");
 }
@@ -87,7 +68,7 @@ fn lose_disks(
 ) -> Result<Ensemble, SkipReason> {
     let mut ensemble = builder.start()?;
     create(&ensemble, SHARED);
-    wait_for_joined_voters(&ensemble);
+    ensemble.wait_for_joined_voters();
     ensemble.wait_for_same_zxid();
     stale.iter().for_each(|&sid| ensemble.stop(sid));
     create(&ensemble, LATEST);
@@ -244,7 +225,7 @@ fn voter_that_never_joined_votes() -> Result<(), SkipReason> {
     let mut ensemble = voters(3).build();
     start(&mut ensemble, &[1, 2])?;
     create(&ensemble, SHARED);
-    wait_for_joined_voters(&ensemble);
+    ensemble.wait_for_joined_voters();
     ensemble.kill(2);
     start(&mut ensemble, &[3])?;
     assert_serves(&mut ensemble, SHARED);

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ox_proto::time::{MonotonicMs, WallMs, earlier};
-use ox_proto::{EnsembleConfig, EnsembleMember, MemberRole, ServerId, Zxid};
+use ox_proto::{EnsembleConfig, EnsembleMember, MemberRole, PacketType, ServerId, Zxid};
 
 use crate::configs::ConfigState;
 use crate::context::RoleContext;
@@ -486,6 +486,9 @@ impl Peer {
     fn handle_as_leader(&mut self, now: MonotonicMs, input: PeerInput) {
         let is_timeout = matches!(input, PeerInput::Timeout { .. });
         let is_first_write = matches!(input, PeerInput::Flushed(zxid) if zxid.counter() == 1);
+        // A learner has joined, or has stored the first transaction of the epoch.
+        let is_first_ack = matches!(&input, PeerInput::Received { packet, .. }
+            if packet.zxid.counter() <= 1 && packet.r#type == PacketType::Ack);
         let (state, mut cx) = self.split_role_and_context(now);
         let outcome = match state {
             RoleState::Leading(leader) => leader.handle_input(&mut cx, input),
@@ -499,12 +502,18 @@ impl Peer {
             return self.step_down(now, &reason);
         }
         self.publish_role_once_serving(now);
-        if (is_timeout || is_first_write)
+        if (is_timeout || is_first_write || is_first_ack)
             && let RoleState::Leading(leader) = &self.state
             && let Some(leadership) = leader.leadership()
         {
             let seed = self.random_seed(now);
-            self.with_recovery(now, |it, view| it.on_leader_tick(view, &leadership, seed));
+            self.with_recovery(now, |it, view| {
+                if is_first_ack {
+                    it.on_first_ack(view, &leadership);
+                } else {
+                    it.on_leader_tick(view, &leadership, seed);
+                }
+            });
         }
         self.drain_election_outputs(now);
     }

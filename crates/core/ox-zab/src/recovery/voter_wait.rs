@@ -52,9 +52,10 @@ impl fmt::Display for VoterWait {
         write!(
             f,
             "the election is waiting for {absent}, which may have the only copy of acknowledged \
-             writes, because {emptied} restarted with an empty data directory. Start {absent}. \
-             To accept the loss of those writes instead, create the file \"initialize\" in the \
-             dataDir of {emptied}, and restart {emptied}"
+             writes, because {emptied} restarted with an empty data directory. Start {absent}, \
+             or recover the ensemble if it is running but fenced or recovering. To accept the loss \
+             of those writes instead, stop the applications, create the file \"initialize\" in \
+             the dataDir of {emptied}, and restart {emptied}"
         )
     }
 }

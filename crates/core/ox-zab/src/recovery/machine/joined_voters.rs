@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use ox_proto::{DataStatus, ServerId, ServerSet, Zxid};
+use ox_proto::{DataDirMetadata, DataStatus, ServerId, ServerSet, Zxid};
 
 use super::{Leadership, MemberView, Recovery};
 use crate::history::LogHistory;
@@ -15,6 +15,14 @@ impl Recovery {
     pub(crate) fn has_joined(&self, history: &LogHistory, server: ServerId) -> bool {
         let ours = self.status(history);
         !ours.is_empty() && ours.joined_voters.contains(server)
+    }
+
+    /// Handles an acknowledgement that can show that a learner has data.
+    pub(crate) fn on_first_ack(&mut self, view: &MemberView<'_>, leader: &Leadership) {
+        self.store(DataDirMetadata {
+            joined_voters: self.joined_voters_of_leader(view, leader),
+            ..self.startup.metadata
+        });
     }
 
     /// Returns the record of an established leader.
