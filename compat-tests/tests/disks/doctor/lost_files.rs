@@ -68,7 +68,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         changed_byte_gets_the_same_advice,
         log_without_records_fails_every_tool,
         corrupt_log_is_backed_up_from_memory,
-        memory_backup_is_marked_if_the_server_loaded_wrong_data,
+        only_a_backup_of_wrong_data_is_marked,
         start_below_the_last_shutdown_is_reported,
         refused_start_changes_no_file,
         standalone_history_is_not_outvoted_by_empty_members,
@@ -228,6 +228,7 @@ fn start_ensemble() -> Result<(Ensemble, Writes), SkipReason> {
     writes.add(ensemble.client_address(1), 3, 10);
     wait_until_logged(&ensemble);
     ensemble.wait_for_cluster_id();
+    ensemble.wait_for_joined_voters();
     Ok((ensemble, writes))
 }
 
@@ -545,7 +546,7 @@ fn corrupt_log_is_backed_up_from_memory() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn memory_backup_is_marked_if_the_server_loaded_wrong_data() -> Result<(), SkipReason> {
+fn only_a_backup_of_wrong_data_is_marked() -> Result<(), SkipReason> {
     let standalone = Standalone::start(&[])?;
     let home = standalone.home.path();
     // Change a value and its record's checksum, so that only the digest reveals it.
@@ -570,9 +571,9 @@ fn memory_backup_is_marked_if_the_server_loaded_wrong_data() -> Result<(), SkipR
     shell(home, "oxkeeper backup verify right.tar", 0);
     shell(home, "! oxkeeper export right.tar /n0 | grep -q xyx", 0);
     standalone.server.kill();
-    let _server = standalone.setup.start()?;
     shell(home, "oxkeeper backup zoo.cfg wrong.tar", 3);
     shell(home, "oxkeeper backup verify wrong.tar", 3).assert_contains("digest mismatch");
+    shell(home, "oxkeeper export wrong.tar /n0", 3).assert_contains("digest mismatch");
     Ok(())
 }
 

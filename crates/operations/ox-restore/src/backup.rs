@@ -330,8 +330,9 @@ impl BackupRequest<'_> {
                 let of_files = |on_warnings| {
                     of_files(&config.data_dir, Some(&config.data_log_dir), on_warnings)
                 };
-                match &server {
-                    Some(server) => self.take_from_files_or_memory(server, of_files, destination),
+                // A directory that the caller names says nothing about the server's own files.
+                match server.filter(|_| arguments.data_log_dir.is_none()) {
+                    Some(server) => self.take_from_files_or_memory(&server, of_files, destination),
                     None => Ok((of_files(OnWarnings::WriteBackup)?, Origin::Files)),
                 }
             }

@@ -23,7 +23,7 @@ use serde_json::json;
 use crate::export_format::{EXPORT_HEADER_PREFIX, ExportWriter};
 use crate::plan::{DesiredZnode, iter_desired_znodes};
 use crate::remote_tree::{ZnodeReader, count_znodes, reject_masked_acl, reject_reserved_path};
-use crate::restore::parse_znode_path;
+use crate::restore::{describe_mismatch_of_backup, parse_znode_path};
 use crate::streams::is_standard_stream;
 
 #[derive(clap::Args)]
@@ -146,7 +146,10 @@ fn export_subtree(
     let progress = (!is_seen).then(|| ProgressIndicator::show("exporting"));
     let mut writer = ExportWriter::new(out);
     let mut summary = if Path::new(source).exists() {
-        export_from_files(arguments, &mut writer)?
+        let mut summary = export_from_files(arguments, &mut writer)?;
+        let mismatch = describe_mismatch_of_backup(Path::new(source));
+        summary.warnings.extend(mismatch);
+        summary
     } else if TargetKind::of(source) == TargetKind::Servers {
         let mut server = ServerTarget::resolve(source, &arguments.client)?;
         let top = prefixed_path(&take_chroot(&mut server.servers)?, &arguments.path);

@@ -107,7 +107,11 @@ pub fn run(arguments: &RestoreArgs) -> ExitCode {
         inputs
             .verify_streams()
             .map_err(|error| inputs.name_streams(&format!("{error}. Nothing was restored.")))?;
-        let mismatches = describe_source_mismatches(&inputs);
+        let paths = inputs.paths.iter();
+        let mismatches: Vec<_> = paths
+            .filter_map(|path| describe_mismatch_of_backup(path))
+            .map(|text| inputs.name_streams(&text))
+            .collect();
         print_warnings(&mismatches);
         let code = run_restore(arguments, &inputs, out)
             .map_err(|error| inputs.name_streams_in_error(error))?;
@@ -119,15 +123,11 @@ pub fn run(arguments: &RestoreArgs) -> ExitCode {
     })
 }
 
-/// Returns a warning for each source that is a backup, and was taken despite a digest mismatch.
-fn describe_source_mismatches(inputs: &BackupInputs) -> Vec<String> {
-    let describe = |path: &PathBuf| {
-        BackupManifest::read(path)
-            .ok()?
-            .describe_source_mismatch(path)
-    };
-    let warnings = inputs.paths.iter().filter_map(describe);
-    warnings.map(|text| inputs.name_streams(&text)).collect()
+/// Returns a warning if `path` is a backup that was taken despite a digest mismatch.
+pub(crate) fn describe_mismatch_of_backup(path: &Path) -> Option<String> {
+    BackupManifest::read(path)
+        .ok()?
+        .describe_source_mismatch(path)
 }
 
 fn run_restore(

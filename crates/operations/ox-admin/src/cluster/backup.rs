@@ -1,4 +1,4 @@
-//! Sends the tree of a standalone server whose files are lost.
+//! Sends the tree of a standalone server whose files are lost or damaged.
 //!
 //! Invariant: the image is consistent, because there may be no log to replay onto it. It is serialized
 //! under one lock if the memory allows that, and otherwise in batches between which it must not change.
@@ -36,8 +36,8 @@ impl ClusterService {
         &self,
         output: &mpsc::Sender<Vec<u8>>,
     ) -> Result<ImageState, String> {
-        if self.own_id().is_some() || self.context.storage.dirs.inventory().alarm().is_none() {
-            return Err("only a standalone server with a files alarm sends its tree".to_owned());
+        if self.own_id().is_some() {
+            return Err("only a standalone server sends its tree".to_owned());
         }
         let _only_batch = self.backup_lock.lock().await;
         let (context, output) = (Arc::clone(&self.context), output.clone());
