@@ -345,3 +345,32 @@ fn exporter_that_would_not_start_is_a_warning() {
         );
     }
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's unit of peak memory")]
+fn oversized_config_is_refused_without_reading_it() {
+    use nix::sys::resource::{UsageWho, getrusage};
+    const MAX_PEAK_KIB: i64 = 512 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_config_file(dir.path(), &"dataDir={dir}\nclientPort=1\n".repeat(1000));
+    let file = std::fs::File::options().write(true).open(&config).unwrap();
+    file.set_len(1 << 30).unwrap();
+    for command in [
+        &["serve", "--check-config"][..],
+        &["status"],
+        &["doctor", "check"],
+        &["trial", "check"],
+        &["cluster", "status"],
+    ] {
+        let output = oxkeeper_command(command).arg(&config).output().unwrap();
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&text);
+        assert!(!output.status.success(), "{command:?}: {text}");
+        assert!(
+            text.contains("larger than 1048576 bytes"),
+            "{command:?}: {text}"
+        );
+        let peak_kib = getrusage(UsageWho::RUSAGE_CHILDREN).unwrap().max_rss();
+        assert!(peak_kib < MAX_PEAK_KIB, "{command:?}: {peak_kib} KiB");
+    }
+}

@@ -27,7 +27,7 @@ pub struct OxkeeperProcess {
 impl OxkeeperProcess {
     /// Finds the server that has locked the `dataDir` of `config`, if this user may inspect it.
     pub fn find(config: &Path) -> Option<Self> {
-        let entries = properties::parse(&fs::read(config).ok()?).entries;
+        let entries = properties::parse(&ox_config::read_text_file(config).ok()?).entries;
         let data_dir = &entries.iter().rfind(|entry| entry.key == "dataDir")?.value;
         let data_dir = Path::new(data_dir.trim());
         // Each member on a host may have the same relative path.

@@ -63,8 +63,8 @@ impl ReconfigSettings {
 /// Reads the ensemble configuration that was proposed but not yet committed. As in Apache
 /// ZooKeeper, an unreadable file is ignored.
 fn read_proposed_config(reader: &mut ConfigReader, path: PathBuf) -> Option<EnsembleConfig> {
-    let reason = match std::fs::read_to_string(&path) {
-        Ok(text) => match EnsembleConfig::parse(&text) {
+    let reason = match crate::read_text_file(&path) {
+        Ok(bytes) => match EnsembleConfig::parse(&String::from_utf8_lossy(&bytes)) {
             Ok(config) => return Some(config),
             Err(error) => error.to_string(),
         },

@@ -359,7 +359,7 @@ key_table! {
             "`user:base64(hash(user:password))` of a superuser, who bypasses ACLs. Separate several \
              with commas");
         X509_SUPER_USER = key("X509AuthenticationProvider.superUser", Property, Text, Unset, Supported,
-            "Certificate subject of a superuser");
+            "Certificate subject or URI identity of a superuser");
         ENSEMBLE_AUTH_NAME = key("ensembleAuthName", Property, List, Unset, Supported,
             "Ensemble names that the `ensemble` scheme accepts");
     }

@@ -4,7 +4,6 @@
 //! Member-specific keys, such as directories and ports, are not compared.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use ox_proto::{EnsembleConfig, properties};
@@ -36,7 +35,7 @@ impl<'a> MemberConfig<'a> {
     /// unreadable file, which is reported elsewhere.
     fn read(path: &'a Path) -> Option<Self> {
         let read = |path: &Path| {
-            let entries = properties::parse(&fs::read(path).ok()?).entries;
+            let entries = properties::parse(&ox_config::read_text_file(path).ok()?).entries;
             let entries = entries.into_iter().map(|entry| (entry.key, entry.value));
             Some(entries.collect::<BTreeMap<_, _>>())
         };
@@ -135,7 +134,7 @@ mod tests {
         let lines = "dataDir=/elsewhere\nserver.1=a:1:2;3\nserver.2=b:1:2;3\n";
         let write = |name: &str, text: &str| {
             let path = root.path().join(name);
-            fs::write(&path, text).unwrap();
+            std::fs::write(&path, text).unwrap();
             path
         };
         let one = write("one", lines);

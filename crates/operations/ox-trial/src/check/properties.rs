@@ -88,7 +88,7 @@ pub(super) fn check(
     let (sources, env_files) = (&mut launch.sources, &launch.env_files);
     let mut running: BTreeMap<_, _> = running.map(|it| (it.name.clone(), it)).collect();
     // An unreadable file is reported when the configuration is loaded.
-    let entries = properties::parse(&std::fs::read(config).unwrap_or_default()).entries;
+    let entries = properties::parse(&ox_config::read_text_file(config).unwrap_or_default()).entries;
     let keys = BTreeSet::from_iter(entries.iter().map(|entry| entry.key.as_str()));
     let flags = BTreeMap::from_iter(sources.flags.iter().map(|flag| (&flag.name, &flag.value)));
     let is_relevant = |name: &str| {
