@@ -690,7 +690,7 @@ pub(crate) fn cp_keeps_sequence_counters() -> Result<(), SkipReason> {
         printed.stderr.contains("counter of /denied by 5"),
         "{printed:?}"
     );
-    printed.expect_failure("oxkeeper export");
+    printed.expect_failure("may fail or repeat numbers");
     Ok(())
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn raise_counters(
         let absolute = client.absolute(target);
         let bytes = steps.saturating_mul(build_counter_step(&absolute).1);
         let reason = if bytes > budget {
-            "that would add too much to the transaction log"
+            "that would add too much to the transaction log. Use oxkeeper export and oxkeeper import instead"
         } else {
             budget -= bytes;
             match raise_counter(client, &absolute, steps).await {
@@ -58,9 +58,7 @@ pub(super) async fn raise_counters(
             "Cannot raise the sequence counter of {target} by {steps}: {reason}"
         ));
         result = Err(CommandError::Message(
-            "Sequential creates in the copy may fail or repeat numbers. Use oxkeeper export and \
-             oxkeeper import instead"
-                .to_owned(),
+            "Sequential creates in the copy may fail or repeat numbers".to_owned(),
         ));
     }
     result

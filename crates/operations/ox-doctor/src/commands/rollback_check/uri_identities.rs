@@ -22,9 +22,10 @@ pub(super) fn describe_entries(tree: &DataTree) -> Option<String> {
     Some(format!(
         "Apache ZooKeeper and Oxkeeper 0.8 deny access through x509:URI: entries, which are in the \
          ACL of {} (znodes affected: {count})\n\
-         remedy: as a superuser, replace these entries with the empty subject, as in \
-         'setAcl ZNODE x509::cdrwa'. All certificates with an empty subject then share the \
-         znodes. 'oxkeeper export' lists the ACLs; see docs/operating/tls.md",
+         remedy: stop the clients that create them. As a superuser, change each x509:URI:...:PERMS \
+         entry to x509::PERMS with setAcl, and repeat the other entries of its ACL. All certificates \
+         with an empty subject then share the znodes. 'oxkeeper export' lists the ACLs; see \
+         docs/operating/tls.md",
         example?
     ))
 }
