@@ -57,7 +57,13 @@ pub(super) async fn run_cp(shell: &mut Shell, parsed: &ParsedCommandLine) -> Com
         skipped: SkippedSubtrees::new(&shell.console),
         copied: 0,
     };
-    let result = copy.copy_subtree(source, destination, recursive).await;
+    let (result, counters) = match copy.copy_subtree(source, destination, recursive).await {
+        Ok(parents) => {
+            let counters = raise_counters(&copy.copier.client, copy.console, &parents).await;
+            (Ok(()), counters)
+        }
+        Err(error) => (Err(error), Ok(())),
+    };
     let cleanup = copy.finish_pending_work().await;
     let copied = copy.copied;
     if copied > 0 {
@@ -67,7 +73,7 @@ pub(super) async fn run_cp(shell: &mut Shell, parsed: &ParsedCommandLine) -> Com
         let summary = || json!({ "path": destination, "copied": copied });
         shell.console.print_json(summary);
     }
-    result.and(cleanup).and(copy.skipped.finish())
+    result.and(cleanup).and(copy.skipped.finish()).and(counters)
 }
 
 /// The result of copying one znode.
@@ -92,12 +98,13 @@ struct SubtreeCopy<'a> {
 }
 
 impl SubtreeCopy<'_> {
+    /// Returns the copies whose sequence counters may have to be raised.
     async fn copy_subtree(
         &mut self,
         source: &str,
         destination: &str,
         recursive: bool,
-    ) -> CommandResult {
+    ) -> Result<Vec<CopiedParent>, CommandError> {
         let mut parents = Vec::new();
         let mut walker = StatReader::new(&self.copier.client, source, (!recursive).then_some(0));
         while let Some(znode) = self.skipped.next_znode(&mut walker).await? {
@@ -145,7 +152,7 @@ impl SubtreeCopy<'_> {
             }
         }
         self.wait_for_copies(0).await?;
-        raise_counters(&self.copier.client, self.console, &parents).await
+        Ok(parents)
     }
 
     fn record(&mut self, outcome: CopyOutcome) {
