@@ -439,12 +439,14 @@ fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
             (&["backup", "verify", &file][..], " znodes."),
             (&["backup", "verify", &file, "--json"], &intact),
             (&["restore", &file, "--to", &restored], "Restored to"),
-            (&["backup", source, &next, "--since", &file], "contains"),
         ] {
             let output = expect_exit(command, code, &[text]);
             assert_eq!(output.contains("digest mismatch"), code == 3, "{output}");
         }
         expect_exit(&["export", &restored, "/"], 0, &["\n/one\n"]);
+        // The digest of a wrong tree matches no transaction of the source.
+        let since = ["backup", source, &next, "--since", &file];
+        expect_exit(&since, i32::from(code != 0), &[]);
     }
     Ok(())
 }

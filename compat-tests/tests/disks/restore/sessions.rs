@@ -198,6 +198,8 @@ fn assert_recovery_ends_sessions(kind: ServerKind) -> Result<(), SkipReason> {
 pub(super) fn standalone_recovery_keeps_sessions_only_on_request() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::under_test(), home.path())
+        .with_config("4lw.commands.whitelist", "srvr")
+        .with_config("autopurge.purgeInterval", "1")
         .with_config("maxSessionTimeout", &TIMEOUT_MS.to_string());
     let server = setup.start()?;
     let mut client = Client::open_session(server.address(), TIMEOUT_MS).expect("open a session");

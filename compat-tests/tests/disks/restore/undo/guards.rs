@@ -185,6 +185,8 @@ pub(in crate::disks::restore) fn only_a_restore_into_a_server_is_limited_to_half
     for line in [&undo, &format!("{into} --at {:#x}", zxid - 1)] {
         expect(line, 1, "half of the available memory");
     }
+    // On a busy machine, the commands outlast the idle session.
+    let [mut app] = site.connect();
     assert_eq!(read(&mut app, "/mode"), Some(("bad".into(), 1)));
     cgroup.set_limit(4 * MEMORY_MIB);
     expect(&undo, 0, "Applied 1 change ");
