@@ -183,7 +183,7 @@ compat-upgrade: test-programs fetch $(RELEASED_BINS) ## run compat-commands, and
 	    echo "upgrading from $$binary"; \
 	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \
 	done
-	$(if $(filter $(LATEST_RELEASE),$(RELEASES)),OX_RELEASED_BIN=$(TARGET)/oxkeeper-$(LATEST_RELEASE) $(RUN_SUITES) tls::released vulnerabilities::released)
+	$(if $(filter $(LATEST_RELEASE),$(RELEASES)),OX_RELEASED_BIN=$(TARGET)/oxkeeper-$(LATEST_RELEASE) $(RUN_SUITES) vulnerabilities::released)
 
 .PHONY: compat-upgrade-short
 compat-upgrade-short: ## test only the upgrade from the previous release

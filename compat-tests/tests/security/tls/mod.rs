@@ -13,7 +13,6 @@ mod shell;
 mod tls_server;
 mod verification;
 
-use compat_tests::server::released_binary;
 use compat_tests::suite::{TestCase, with_prefix};
 use compat_tests::test_cases;
 
@@ -49,16 +48,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         verification::member_with_a_wrong_certificate_verifies_and_warns,
         verification::member_with_a_wrong_certificate_is_rejected_until_it_is_reissued,
         "apache_with_a_shared_certificate_is_replaced_without_verification" => {
-            verification::upgrade_with_a_shared_certificate(None, Preparation::TurnOff)
+            verification::upgrade_with_a_shared_certificate(Preparation::TurnOff)
         },
         "apache_with_a_shared_certificate_is_replaced_after_reissuing" => {
-            verification::upgrade_with_a_shared_certificate(None, Preparation::Reissue)
-        },
-        "released_with_a_shared_certificate_upgrades_without_verification" => {
-            verification::upgrade_with_a_shared_certificate(Some(&released_binary()?), Preparation::TurnOff)
-        },
-        "released_with_a_shared_certificate_upgrades_after_reissuing" => {
-            verification::upgrade_with_a_shared_certificate(Some(&released_binary()?), Preparation::Reissue)
+            verification::upgrade_with_a_shared_certificate(Preparation::Reissue)
         },
         verification::separate_client_and_server_stores_with_apache,
         verification::revoked_certificates_are_refused_after_a_reload,

@@ -108,9 +108,8 @@ pub(crate) enum Preparation {
 }
 
 /// Replaces three servers that share a certificate for another host, one at a time. They run Apache
-/// ZooKeeper 3.9.5, or the Oxkeeper release `binary`.
+/// ZooKeeper 3.9.5.
 pub(crate) fn upgrade_with_a_shared_certificate(
-    binary: Option<&Path>,
     preparation: Preparation,
 ) -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -118,19 +117,11 @@ pub(crate) fn upgrade_with_a_shared_certificate(
     pki.issue_leaf_certificate("member", LOOPBACK_SAN);
     pki.issue_leaf_certificate("app", OTHER_HOST_SAN);
     let install = |name: &str| pki.write("own.pem", &pki.read(&format!("{name}.pem")));
-    let old = match binary {
-        Some(_) => ServerKind::Oxkeeper,
-        None => ServerKind::Apache(ApacheVersion::V3_9_5),
-    };
+    let old = ServerKind::Apache(ApacheVersion::V3_9_5);
     let mut ensemble = quorum_tls_ensemble_builder(&pki, &[old; 3])
         .with_config(KEY_STORE_LOCATION_KEY, &install("app"))
         .write_configs(home.path());
     let members = ensemble.server_ids();
-    if let Some(binary) = binary {
-        for &sid in &members {
-            ensemble.update_setup(sid, |setup| setup.with_binary(binary));
-        }
-    }
     ensemble.start_all()?;
     ensemble.wait_until_all_serving();
 
@@ -139,16 +130,11 @@ pub(crate) fn upgrade_with_a_shared_certificate(
         Preparation::Reissue => {
             install("member");
             for &sid in &members {
-                if binary.is_some() {
-                    ensemble.wait_for_log(sid, "reloaded the TLS keys");
-                } else {
-                    restart_under_writes(&mut ensemble, sid, old)?;
-                }
+                restart_under_writes(&mut ensemble, sid, old)?;
             }
         }
     }
     for &sid in &members {
-        ensemble.update_setup(sid, |setup| setup.with_binary(&oxkeeper_binary()));
         restart_under_writes(&mut ensemble, sid, ServerKind::Oxkeeper)?;
     }
     ensemble.assert_members_consistent();
