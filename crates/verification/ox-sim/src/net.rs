@@ -397,6 +397,8 @@ impl SimNetwork {
     pub(crate) fn drop_silently(&mut self, conn: ConnId, side: usize) {
         if let Some(it) = self.conns.get_mut(&conn) {
             it.sides[side].is_open = false;
+            // Its receive buffer is gone, so a blocked sender can continue, and is then reset.
+            it.sides[side].inbound_queue.unread = 0;
         }
     }
 
