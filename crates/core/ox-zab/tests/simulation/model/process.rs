@@ -59,8 +59,14 @@ impl ModelState {
             },
         };
         let mut peer = Peer::new_member(settings, membership, history);
+        // No disk is lost here, so the record of joined voters starts complete. Its updates would
+        // multiply the states, and the recovery model covers them.
         peer.set_startup_state(ox_zab::StartupState {
-            metadata: server.disk.metadata,
+            metadata: ox_proto::DataDirMetadata {
+                joined_voters: (1..=3).map(ServerId).collect(),
+                ..server.disk.metadata
+            },
+            is_initialized: true,
             ..Default::default()
         });
         peer.start(MonotonicMs(self.now));
