@@ -54,6 +54,7 @@ mod rolling_file;
 mod security;
 pub mod service;
 mod settings;
+mod slowness;
 mod startup;
 mod status;
 mod storage;

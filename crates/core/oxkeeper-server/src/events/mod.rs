@@ -6,7 +6,6 @@ mod event;
 mod file;
 mod flood;
 mod rings;
-mod slowness;
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -28,14 +27,17 @@ pub use event::{
     DisconnectReason, Disconnection, Event, EventKind, Reaction, RefusalReason, Trigger,
 };
 pub use rings::{Category, Reach};
-pub(crate) use slowness::SlownessMonitor;
-pub use slowness::slow_disk_threshold;
 
 /// The time after which a failed write of the event file is repeated, if no event comes earlier.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a server that stops waits for the event file.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the mean sync latency above which a disk is slow.
+pub fn slow_disk_threshold(config: &Config) -> Duration {
+    config.log.fsync_warning / 10
+}
 
 /// The recent events of one server.
 pub struct EventRecord {

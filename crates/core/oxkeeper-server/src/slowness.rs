@@ -4,13 +4,12 @@
 
 use std::time::{Duration, Instant};
 
-use ox_config::Config;
 use ox_metrics::Histogram;
 use ox_metrics::stages::WriteStage;
 use tracing::Level;
 
-use super::{Event, EventKind};
 use crate::context::ServerContext;
+use crate::events::{Event, EventKind, slow_disk_threshold};
 
 const SLOW_WRITE: Duration = Duration::from_millis(250);
 
@@ -19,11 +18,6 @@ const SLOW_SAMPLES: u32 = 3;
 
 /// The time without a slow sample that ends an episode.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
-
-/// Returns the mean sync latency above which a disk is slow.
-pub fn slow_disk_threshold(config: &Config) -> Duration {
-    config.log.fsync_warning / 10
-}
 
 /// Samples the metrics, which adds no work to a request.
 #[derive(Default)]
