@@ -5,6 +5,7 @@ pub(crate) mod message;
 pub(crate) mod ports;
 pub(crate) mod read_gate;
 pub(crate) mod request_filter;
+mod request_reports;
 pub(crate) mod resumes;
 pub(crate) mod table;
 mod touches;

@@ -11,8 +11,7 @@ use parking_lot::Mutex;
 
 use super::RequestRecord;
 use super::report::{ConnectionReport, ConnectionSummary, FailureReport, PathScope, WallClock};
-use crate::clients::client::ClientHandle;
-use crate::clock::{ServerClock, wall_ms};
+use crate::clock::ServerClock;
 
 /// The size of the records of each [`Ending`].
 const MAX_BYTES: usize = 2 << 20;
@@ -56,22 +55,7 @@ struct Queue {
 pub struct ClosedConnections(Mutex<[Queue; 2]>);
 
 impl ClosedConnections {
-    /// Moves a connection's record here, if it is worth keeping.
-    pub(crate) fn keep(&self, client: &ClientHandle, ending: Ending, watch_count: usize) {
-        if !client.with_requests(|record| is_worth_keeping(record, ending)) {
-            return;
-        }
-        let Some(mut summary) = client.summarize() else {
-            return;
-        };
-        summary.closed_ms = Some(wall_ms());
-        // The core removes the watches of a connection that it aborts, so 0 proves nothing.
-        summary.watches_at_close = (watch_count > 0).then_some(watch_count);
-        summary.is_session_closed = ending == Ending::SessionClosed;
-        self.push(ending, summary, client.with_requests(std::mem::take));
-    }
-
-    pub(super) fn push(&self, ending: Ending, summary: ConnectionSummary, record: RequestRecord) {
+    pub(crate) fn push(&self, ending: Ending, summary: ConnectionSummary, record: RequestRecord) {
         let closed = ClosedConnection { summary, record };
         let queue = &mut self.0.lock()[ending as usize];
         queue.bytes += closed.memory_bytes();
@@ -124,7 +108,7 @@ impl ClosedConnections {
 }
 
 /// A client that reconnects in a loop without sending a request displaces nothing.
-pub(super) fn is_worth_keeping(record: &RequestRecord, ending: Ending) -> bool {
+pub(crate) fn is_worth_keeping(record: &RequestRecord, ending: Ending) -> bool {
     let has_failure = !record.failures().is_empty();
     match ending {
         Ending::Disconnected => has_failure || record.request_count() > 0,

@@ -9,6 +9,8 @@ mod report;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use closed::is_worth_keeping;
 pub use closed::{ClosedConnections, Ending, PROBE_PATH};
 pub(crate) use record::{RequestRecord, TailEvents};
 pub use report::{ConnectionReport, DenialReason, FailureReport, PathScope, RecentEntry, Traffic};
+pub(crate) use report::{ConnectionSummary, WallClock};

@@ -282,7 +282,7 @@ impl RequestRecord {
         self.events as u64 + self.skipped_events
     }
 
-    pub(super) fn unanswered_count(&self) -> u64 {
+    pub(crate) fn unanswered_count(&self) -> u64 {
         self.received.saturating_sub(self.answered)
     }
 
@@ -312,6 +312,11 @@ impl RequestRecord {
 
     pub(super) fn failures(&self) -> &[FailureEntry] {
         &self.failures
+    }
+
+    /// Returns the time of the last failure, in microseconds since startup.
+    pub(crate) fn last_failure_micros(&self) -> Option<i64> {
+        self.failures.last().map(|failure| failure.last)
     }
 
     pub(super) fn heap_bytes(&self) -> usize {

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::RequestRecord;
 use super::record::{FailureEntry, RequestEntry};
-use crate::clients::client::ClientHandle;
 use crate::clock::{ServerClock, wall_ms};
 
 /// What a connection has asked and been told.
@@ -124,31 +123,31 @@ impl PathScope<'_> {
 /// The facts about a connection that are not in its record.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionSummary {
-    pub(super) session: SessionId,
-    pub(super) address: SocketAddr,
-    pub(super) since_ms: i64,
-    pub(super) closed_ms: Option<i64>,
-    pub(super) timeout_ms: i32,
-    pub(super) requested_timeout_ms: i32,
-    pub(super) unsent_bytes: usize,
-    pub(super) is_read_paused: bool,
-    pub(super) watches_at_close: Option<usize>,
-    pub(super) latency_mean_ms: u64,
-    pub(super) latency_max_ms: u64,
-    pub(super) received_bytes: u64,
-    pub(super) sent_bytes: u64,
-    pub(super) users: Vec<String>,
-    pub(super) is_session_closed: bool,
+    pub(crate) session: SessionId,
+    pub(crate) address: SocketAddr,
+    pub(crate) since_ms: i64,
+    pub(crate) closed_ms: Option<i64>,
+    pub(crate) timeout_ms: i32,
+    pub(crate) requested_timeout_ms: i32,
+    pub(crate) unsent_bytes: usize,
+    pub(crate) is_read_paused: bool,
+    pub(crate) watches_at_close: Option<usize>,
+    pub(crate) latency_mean_ms: u64,
+    pub(crate) latency_max_ms: u64,
+    pub(crate) received_bytes: u64,
+    pub(crate) sent_bytes: u64,
+    pub(crate) users: Vec<String>,
+    pub(crate) is_session_closed: bool,
 }
 
 /// Converts the times of a record.
 #[derive(Clone, Copy)]
-pub(super) struct WallClock {
+pub(crate) struct WallClock {
     startup_ms: i64,
 }
 
 impl WallClock {
-    pub(super) fn new(clock: ServerClock) -> Self {
+    pub(crate) fn new(clock: ServerClock) -> Self {
         Self {
             startup_ms: wall_ms() - clock.monotonic_ms().0,
         }
@@ -159,57 +158,8 @@ impl WallClock {
     }
 }
 
-impl ClientHandle {
-    /// Returns `None` if the connection has no session.
-    pub(super) fn summarize(&self) -> Option<ConnectionSummary> {
-        let (latency_mean_ms, latency_max_ms) =
-            self.with_stats(|stats| (stats.average_latency_ms(), stats.latency_max_ms));
-        Some(ConnectionSummary {
-            session: self.session_id()?,
-            address: self.address,
-            since_ms: self.established_ms,
-            closed_ms: None,
-            timeout_ms: self.timeout_ms(),
-            requested_timeout_ms: self.requested_timeout_ms(),
-            unsent_bytes: self.unsent_bytes(),
-            is_read_paused: self.is_read_paused(),
-            watches_at_close: None,
-            latency_mean_ms,
-            latency_max_ms,
-            received_bytes: self.received_bytes(),
-            sent_bytes: self.sent_bytes(),
-            users: self.users(),
-            is_session_closed: false,
-        })
-    }
-
-    /// Reports the connection's record, unless it has no session or has just ended.
-    pub fn report_requests(&self, clock: ServerClock) -> Option<ConnectionReport> {
-        let summary = self.summarize()?;
-        self.with_requests(|record| {
-            let has_moved = self.is_closing() && record.request_count() == 0;
-            (!has_moved).then(|| ConnectionReport::new(summary, record, WallClock::new(clock)))
-        })
-    }
-
-    /// Returns the number of unanswered requests, and the time of the last failure in microseconds
-    /// since startup.
-    pub fn request_trouble(&self) -> (u64, Option<i64>) {
-        self.with_requests(|record| {
-            let last_failure = record.failures().last().map(|failure| failure.last);
-            (record.unanswered_count(), last_failure)
-        })
-    }
-
-    /// Returns the recorded failures in `scope`.
-    pub fn find_failures(&self, clock: ServerClock, scope: PathScope<'_>) -> Vec<FailureReport> {
-        let clock = WallClock::new(clock);
-        self.with_requests(|record| FailureReport::find_in(record, clock, scope).collect())
-    }
-}
-
 impl ConnectionReport {
-    pub(super) fn new(
+    pub(crate) fn new(
         summary: ConnectionSummary,
         record: &RequestRecord,
         clock: WallClock,
@@ -338,7 +288,7 @@ impl FailureReport {
         report
     }
 
-    pub(super) fn find_in<'a>(
+    pub(crate) fn find_in<'a>(
         record: &'a RequestRecord,
         clock: WallClock,
         scope: PathScope<'a>,

@@ -7,7 +7,6 @@ use ox_proto::{
 };
 use ox_replica::{ClientRequest, RequestFailure, RequestPayload};
 
-use super::report::{ConnectionSummary, WallClock};
 use super::*;
 use crate::clock::ServerClock;
 
@@ -203,8 +202,7 @@ fn closed_connections_displace_only_the_oldest_with_the_same_ending() {
 fn closed_session_is_kept_only_with_a_failure() {
     let mut record = new_record();
     let is_kept = |record: &RequestRecord| {
-        [Ending::Disconnected, Ending::SessionClosed]
-            .map(|ending| closed::is_worth_keeping(record, ending))
+        [Ending::Disconnected, Ending::SessionClosed].map(|ending| is_worth_keeping(record, ending))
     };
     assert_eq!(is_kept(&record), [false, false]);
     exchange(&mut record, OpCode::GetData, 1, ErrorCode::Ok);
