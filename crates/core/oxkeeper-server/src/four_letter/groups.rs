@@ -2,7 +2,23 @@
 
 use std::fmt::Write as _;
 
-use crate::reports::stepped::{ReportValue, ReportWriter};
+use ox_proto::SessionId;
+
+/// A heading or an entry of a report that is written in steps.
+#[derive(Clone, Copy, Debug)]
+pub enum ReportValue<'a> {
+    Session(SessionId),
+    Path(&'a str),
+}
+
+/// Formats a report in steps. Its methods are called under the database lock.
+pub trait ReportWriter {
+    /// Starts the group to which the following entries belong.
+    fn begin_group(&mut self, heading: ReportValue<'_>);
+
+    /// Adds an entry to the current group.
+    fn add_entry(&mut self, entry: ReportValue<'_>);
+}
 
 /// The text of a report, or of its next step.
 pub struct GroupedText {

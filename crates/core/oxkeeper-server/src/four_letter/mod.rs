@@ -20,6 +20,6 @@ pub use dump::{
     GlobalSessions, SessionDump, format_dump_end, format_dump_start, format_hash_response,
 };
 pub use environment::{RuntimeEnvironment, format_envi_response};
-pub use groups::GroupedText;
+pub use groups::{GroupedText, ReportValue, ReportWriter};
 pub use server::{format_srvr_response, format_stat_response};
 pub use watches::{WATCH_LIST_END, format_wchs_response};

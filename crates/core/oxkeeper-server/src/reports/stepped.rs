@@ -11,6 +11,7 @@ use ox_session::{ClientId, WatchCursor};
 
 use crate::clients::table::ConnectionTable;
 use crate::context::ServerContext;
+use crate::four_letter::{ReportValue, ReportWriter};
 
 /// The approximate size of a step's output.
 const STEP_BYTES: usize = 64 << 10;
@@ -20,22 +21,6 @@ const ENTRY_BYTES: usize = 24;
 
 /// The number of ephemeral znodes that are read, and sorted, at a time.
 const EPHEMERALS_PER_READ: usize = 256;
-
-/// A heading or an entry of a [`SteppedReport`].
-#[derive(Clone, Copy, Debug)]
-pub enum ReportValue<'a> {
-    Session(SessionId),
-    Path(&'a str),
-}
-
-/// Formats a [`SteppedReport`]. Its methods are called under the database lock.
-pub trait ReportWriter {
-    /// Starts the group to which the following entries belong.
-    fn begin_group(&mut self, heading: ReportValue<'_>);
-
-    /// Adds an entry to the current group.
-    fn add_entry(&mut self, entry: ReportValue<'_>);
-}
 
 /// The error for a report that cannot be completed.
 #[derive(Debug, thiserror::Error)]

@@ -45,7 +45,7 @@ pub use ox_zab_net::{MemberCallError, MemberChannel};
 /// Functions that collect the status reports used by both the four-letter words and the AdminServer
 /// commands.
 pub mod reports {
-    pub use crate::reports::stepped::{DatabaseReplaced, ReportValue, ReportWriter, SteppedReport};
+    pub use crate::reports::stepped::{DatabaseReplaced, SteppedReport};
     pub use crate::reports::{
         config_report, connection_reports, data_directory_sizes, server_report,
     };

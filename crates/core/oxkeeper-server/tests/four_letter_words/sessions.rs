@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use jiff::tz::TimeZone;
 use ox_proto::SessionId;
 use ox_server::four_letter::*;
-use ox_server::service::reports::{ReportValue, ReportWriter as _};
 use ox_session::WatchCounts;
 
 use crate::four_letter_words::{

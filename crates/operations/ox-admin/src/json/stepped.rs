@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ox_server::four_letter::{ReportValue, ReportWriter};
 use ox_server::service::ServerContext;
-use ox_server::service::reports::{DatabaseReplaced, ReportValue, ReportWriter, SteppedReport};
+use ox_server::service::reports::{DatabaseReplaced, SteppedReport};
 use serde_json::Value;
 
 use super::{ResponseFields, to_json_string};
