@@ -33,6 +33,7 @@ mod diagnostics;
 mod dry_run;
 mod error;
 pub mod events;
+mod file_monitor;
 pub mod four_letter;
 mod handle;
 mod handler;

@@ -15,12 +15,12 @@ use tracing::Level;
 use crate::clock::duration_ms;
 use crate::context::ServerContext;
 use crate::events::{Event, EventKind, EventRecord};
+use crate::file_monitor::spawn_file_monitor;
 use crate::memory::spawn_memory_monitor;
 use crate::monitor_thread::MonitorThread;
 use crate::resources::{MIB, fullest_volume};
 use crate::restart_alarm::{self, WatchedLaunch, spawn_preflight_monitor};
 use crate::slowness::SlownessMonitor;
-use crate::storage::file_monitor::spawn_file_monitor;
 
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 

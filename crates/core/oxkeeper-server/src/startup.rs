@@ -39,13 +39,11 @@ use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::status::StatusCell;
 use crate::storage::log::{LogQueue, LogWriter};
-use crate::storage::{
-    ServerStorage, file_monitor, foreign_server, purge, repair_request, snapshot,
-};
+use crate::storage::{ServerStorage, foreign_server, purge, repair_request, snapshot};
 use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
 use crate::throttle::ServerThrottles;
 use crate::tree_growth::GrowthTrigger;
-use crate::{clickhouse, listen, settings};
+use crate::{clickhouse, file_monitor, listen, settings};
 
 /// The capacity of the queue from the connections to the core. Each message holds the
 /// requests of one socket read. A connection that finds the queue full stops reading.

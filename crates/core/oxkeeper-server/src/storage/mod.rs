@@ -1,6 +1,5 @@
 //! The in-memory database, its directories, and the threads that persist it.
 
-pub(crate) mod file_monitor;
 pub(crate) mod foreign_server;
 pub(crate) mod log;
 mod log_progress;

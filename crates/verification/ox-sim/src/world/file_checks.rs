@@ -1,4 +1,4 @@
-//! Runs each server's check of its files, as `storage/file_monitor.rs` of oxkeeper-server does.
+//! Runs each server's check of its files, as `file_monitor.rs` of oxkeeper-server does.
 //!
 //! Faults change the files only of stopped servers, so any alarm is a false one. To test the opposite,
 //! a file is removed from a running server, and put back before the server can act.
