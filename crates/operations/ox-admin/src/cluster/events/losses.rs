@@ -8,7 +8,6 @@ use ox_server::events::{DisconnectReason, Event, EventKind};
 use serde::{Deserialize, Serialize};
 
 use super::entry::TimelineEntry;
-use super::records::Records;
 
 /// The maximum number of hosts in a member's response.
 const MAX_REPORTED_HOSTS: usize = 1024;
@@ -49,13 +48,9 @@ pub(super) fn summarize(losses: Vec<Event>) -> Vec<HostLosses> {
     hosts.map(|((), losses)| losses).collect()
 }
 
-/// Returns one entry for each host that has lost more than one connection.
-pub(super) fn find_repeated(records: &Records<'_>) -> Vec<TimelineEntry> {
-    let all = records.iter().flat_map(|&(member, record)| {
-        let hosts = record.and_then(|record| record.losses.clone());
-        hosts.into_iter().flatten().map(move |host| (member, host))
-    });
-    let repeated = merge_by_host(all)
+/// Returns one entry for each host that has lost more than one connection, given each member's losses.
+pub(super) fn find_repeated(losses: Vec<(Option<i64>, HostLosses)>) -> Vec<TimelineEntry> {
+    let repeated = merge_by_host(losses.into_iter())
         .into_iter()
         .filter(|(_, host)| 1 < host.count);
     let entries = repeated.take(MAX_SHOWN_HOSTS).map(|(member, host)| {

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::{ClientDetails, ClusterService, describe_missing};
 use context::ClientContext;
 use elections::find_elections;
-use records::{Located, Records, all_events};
+use records::{Located, Records, all_events, all_losses};
 
 pub use elections::{Election, ElectionCause};
 pub use entry::{Repetitions, TimelineEntry};
@@ -106,7 +106,9 @@ impl ClusterService {
         };
         events.retain(|found| is_shown(found.member, found.event));
         timeline.events = merge_session_ends(&events);
-        timeline.events.extend(losses::find_repeated(&records));
+        timeline
+            .events
+            .extend(losses::find_repeated(all_losses(&records)));
         for &(member, record) in &records {
             let omitted = record.iter().flat_map(|record| &record.omitted);
             let shown = omitted.filter(|series| is_shown(member, &series.latest));

@@ -175,6 +175,15 @@ pub(super) fn all_events<'a>(records: &Records<'a>) -> Vec<Located<'a>> {
     all
 }
 
+/// Returns the losses of all records, each with its member.
+pub(super) fn all_losses(records: &Records<'_>) -> Vec<(Option<i64>, HostLosses)> {
+    let all = records.iter().flat_map(|&(member, record)| {
+        let hosts = record.and_then(|record| record.losses.clone());
+        hosts.into_iter().flatten().map(move |host| (member, host))
+    });
+    all.collect()
+}
+
 pub(super) fn member_name(member: Option<i64>) -> String {
     member.map_or("the server".to_owned(), |id| format!("member {id}"))
 }

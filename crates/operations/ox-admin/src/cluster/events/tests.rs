@@ -234,7 +234,7 @@ fn losses_of_one_host_on_several_members_are_one_entry() {
         (Some(2), Some(&second)),
         (Some(3), None),
     ];
-    let [entry] = &losses::find_repeated(&records)[..] else {
+    let [entry] = &losses::find_repeated(all_losses(&records))[..] else {
         panic!("only one host has lost several connections");
     };
     assert_eq!(
