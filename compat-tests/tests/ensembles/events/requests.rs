@@ -78,11 +78,12 @@ pub(super) fn open_session_shows_requests_failures_and_watches() -> Result<(), S
             "Timeout: 300000 ms (requested: 600000 ms)",
             "Watched paths: 1 (10 B)\n      /owned (one-time data)\n",
             "BadVersion: sent version 7, the znode had version 0",
-            &format!("/taken was an ephemeral znode of another session, {owner}"),
+            &format!("NodeExists: an ephemeral znode of session {owner}"),
             "/a\\u{1b}[2J\\nb",
         ],
     );
     assert!(!text.contains("private") && !text.contains('\u{1b}'));
+    assert!(!text.contains("Cause of"), "{text}");
     assert!(text.ends_with("Observed: the session is still open.\n"));
     let record = &connections(&config, &session)[0];
     assert_eq!(

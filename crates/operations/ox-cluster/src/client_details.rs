@@ -35,11 +35,6 @@ fn format_session(session: &SessionActivity) -> String {
         text += &format_paths(ephemerals.paths.iter().cloned(), ephemerals.total);
     }
     text.extend(session.connections.iter().map(format_connection));
-    for cause in &session.causes {
-        let explanation = escape_for_display(&cause.explanation);
-        text += &format!("Cause of NodeExists: {explanation}.\n");
-        text += &format!("Next step: {}.\n", escape_for_display(&cause.next_step));
-    }
     if text.is_empty() {
         return text;
     }

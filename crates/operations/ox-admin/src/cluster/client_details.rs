@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ox_proto::SessionId;
 use ox_server::events::EventKind;
-use ox_server::requests::{ConnectionReport, Ending, FailureReport};
+use ox_server::requests::{ConnectionReport, Ending};
 use ox_server::service::wall_ms;
 use ox_toolkit::client_ids::parse_session_id;
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,9 @@ pub struct SessionActivity {
     pub ephemerals: Option<Ephemerals>,
     /// Its last connections that have a record, oldest first.
     pub connections: Vec<ConnectionDetails>,
-    pub causes: Vec<FailureCause>,
+    /// Always empty. The tools of Oxkeeper 0.8 require the field.
+    #[serde(skip_deserializing)]
+    pub causes: [(); 0],
 }
 
 /// The ephemeral znodes of a session.
@@ -70,13 +72,6 @@ pub struct ConnectionDetails {
     pub watches: Option<WatchedPaths>,
     /// What is waiting on the server's side, or was when the connection closed.
     pub observation: String,
-}
-
-/// The cause of a failure, if the record proves one.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct FailureCause {
-    pub explanation: String,
-    pub next_step: String,
 }
 
 /// A member's response to [`MemberRequest::Requests`].
@@ -162,16 +157,11 @@ impl ClusterService {
     ) -> SessionActivity {
         connections.sort_by_key(|connection| connection.report.since_ms);
         connections.drain(..connections.len().saturating_sub(MAX_CONNECTIONS));
-        let failures = (connections.iter()).flat_map(|connection| &connection.report.failures);
-        let mut causes: Vec<_> = failures
-            .filter_map(|failure| explain_failure(session, failure))
-            .collect();
-        causes.dedup_by(|one, other| one.explanation == other.explanation);
         SessionActivity {
             session: session.to_string(),
             ephemerals: self.list_ephemerals(session),
             connections,
-            causes,
+            causes: [],
         }
     }
 
@@ -308,18 +298,4 @@ fn observe_backlog(report: &ConnectionReport, now_ms: i64) -> String {
             .to_owned(),
         (Some(_), false) => format!("at the close, {waiting}"),
     }
-}
-
-fn explain_failure(session: SessionId, failure: &FailureReport) -> Option<FailureCause> {
-    let (owner, path) = (failure.owner.as_ref()?, failure.path.as_ref()?);
-    (parse_session_id(owner) != Ok(session)).then(|| FailureCause {
-        explanation: format!(
-            "{path} was an ephemeral znode of another session, {owner}, which keeps it only until \
-             that session ends"
-        ),
-        next_step: format!(
-            "look up that session with --session {owner}; if it belongs to an earlier run of the \
-             same application, the new run must wait for the deletion and create the znode again"
-        ),
-    })
 }

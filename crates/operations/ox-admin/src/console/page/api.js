@@ -82,7 +82,7 @@
  *   traffic: {received_bytes: number, sent_bytes: number, watch_events: number} | null,
  * }} Connection
  * @typedef {{
- *   sessions: {session: string, connections: Connection[], causes: Diagnosis["causes"]}[],
+ *   sessions: {session: string, connections: Connection[]}[],
  *   other_sessions: number, missing: string[],
  * }} ClientDetails
  * @typedef {{

@@ -17,17 +17,8 @@ export function recentRequests(details) {
   if (!details) {
     return [make("p", { class: "soft" }, "Only superusers see recent requests.")];
   }
-  const sessions = details.sessions.flatMap(({ session, connections, causes }) => [
-    ...connections.flatMap((one) => connection(session, one)),
-    ...causes.map(({ explanation, next_step }) =>
-      facts([
-        ["Cause of NodeExists", make("strong", {}, visible(explanation))],
-        ["Next step", visible(next_step)],
-      ]),
-    ),
-  ]);
   return [
-    ...sessions,
+    ...details.sessions.flatMap(({ session, connections }) => connections.flatMap((one) => connection(session, one))),
     details.other_sessions > 0 && make("p", { class: "soft" }, `Not shown: ${counted(details.other_sessions, "other session")}.`),
     ...details.missing.map((reason) => make("p", { class: "warn" }, `Recent requests may be missing: ${visible(reason)}`)),
   ];
