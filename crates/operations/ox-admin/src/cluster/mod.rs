@@ -19,6 +19,7 @@ pub(crate) mod locks;
 mod member;
 mod path_users;
 mod report;
+mod session_activity;
 mod session_users;
 pub(crate) mod sessions;
 mod status;
@@ -42,7 +43,6 @@ use report::MemberReports;
 
 pub use backup::ImageState;
 pub use client::{CallError, Credentials, ImageReceiver, Response, send_command};
-pub use client_details::{ClientDetails, ConnectionDetails, SessionActivity};
 pub use control::{Command, KilledSession, NewLeader};
 pub use diagnostics::MemberDiagnostics;
 pub use digests::{DigestSamples, compare_digests};
@@ -53,6 +53,7 @@ pub use events::{
 pub use locks::{Contender, LockQueue, Recipe};
 pub use member::MemberRequest;
 pub use path_users::{PathUser, PathUsers};
+pub use session_activity::{ClientDetails, ConnectionDetails, SessionActivity};
 pub use sessions::{SessionList, SessionSummary};
 pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
 pub use token::AdminToken;
