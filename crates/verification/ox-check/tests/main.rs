@@ -1,4 +1,5 @@
 //! The integration tests, in one executable.
 
+mod module_cycles;
 mod references;
 mod terminology;
