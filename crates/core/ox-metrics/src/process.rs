@@ -4,6 +4,8 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::instruments::Counter;
 
+pub use ox_platform::CpuThrottling;
+
 /// The number of log lines that this process could not write.
 pub static DROPPED_LOG_LINES: Counter = Counter::new();
 
@@ -62,6 +64,12 @@ pub fn memory_used() -> Option<u64> {
 /// Returns the host's memory in bytes, or the process's cgroup limit if that is lower.
 pub fn memory_limit() -> u64 {
     ox_platform::current().memory_limit()
+}
+
+/// Returns the CPU quota of the process's cgroup or of an ancestor, or `None` if there is none. Of several
+/// quotas, it returns the one with the most throttled time.
+pub fn cpu_throttling() -> Option<CpuThrottling> {
+    ox_platform::current().cpu_throttling()
 }
 
 /// Returns the name of the user who runs this process.

@@ -162,6 +162,12 @@ pub trait Platform: Sync {
     /// its limit. Unknown to the fallback.
     fn available_memory(&self) -> Option<u64>;
 
+    /// Returns the CPU quota that has throttled this process's cgroup, or a visible ancestor, for the
+    /// longest time. Returns `None` if there is no quota, as the fallback always does.
+    fn cpu_throttling(&self) -> Option<CpuThrottling> {
+        None
+    }
+
     /// Returns the host's swap usage. Unknown to the fallback.
     fn swap_usage(&self) -> Option<SwapUsage>;
 
@@ -262,6 +268,17 @@ pub struct ThreadStatus {
     /// The kernel function in which the thread is blocked.
     pub blocked_in: Option<String>,
     pub cpu_ms: u64,
+}
+
+/// A cgroup's CPU quota, and the time for which it has stopped the cgroup's processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CpuThrottling {
+    /// The total since the cgroup was created. It is summed over the CPUs, so it can grow faster than
+    /// the clock.
+    pub throttled: Duration,
+    /// The CPU time that the cgroup may use in each `period`.
+    pub quota: Duration,
+    pub period: Duration,
 }
 
 /// The host's swap usage, in bytes.

@@ -20,7 +20,7 @@ mod tests;
 
 pub use allocator::{release_free_memory, set_memory_release_hook};
 pub use interface::{
-    JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
+    CpuThrottling, JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
 pub use tcp::{is_fin_acknowledged, unacknowledged_bytes};
 

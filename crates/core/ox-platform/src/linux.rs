@@ -22,7 +22,7 @@ use rustix::process::{Resource, Signal, getrlimit, set_parent_process_death_sign
 use socket2::SockRef;
 
 use crate::interface::{
-    JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
+    CpuThrottling, JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
 
 mod file_identity;
@@ -213,6 +213,10 @@ impl Platform for Linux {
 
     fn available_memory(&self) -> Option<u64> {
         host::available_memory()
+    }
+
+    fn cpu_throttling(&self) -> Option<CpuThrottling> {
+        host::cpu_throttling()
     }
 
     fn swap_usage(&self) -> Option<SwapUsage> {

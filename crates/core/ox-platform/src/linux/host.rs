@@ -1,15 +1,17 @@
-//! Reads the host's memory, users, mounts and addresses from `/proc`, cgroups and `/etc/passwd`.
+//! Reads the host's memory, CPU quota, users, mounts and addresses from `/proc`, cgroups and `/etc/passwd`.
 
+use std::cmp::Reverse;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use procfs::process::{MountInfo, Process};
 use procfs::{Current, Meminfo, ProcessCGroup};
 use rustix::process::getuid;
 
-use crate::interface::SwapUsage;
+use crate::interface::{CpuThrottling, SwapUsage};
 
 /// Returns the host's memory in bytes, or the process's cgroup limit if that is lower.
 pub(super) fn memory_limit() -> u64 {
@@ -26,6 +28,11 @@ pub(super) fn available_memory() -> Option<u64> {
     let cgroups = Process::myself().and_then(|process| process.cgroups());
     let cgroup = (cgroups.ok()).and_then(|cgroups| cgroup_headroom(&cgroups.0, cgroup_mounts()?));
     Some(cgroup.map_or(host, |headroom| headroom.min(host)))
+}
+
+pub(super) fn cpu_throttling() -> Option<CpuThrottling> {
+    let cgroups = Process::myself().ok()?.cgroups().ok()?;
+    cgroup_cpu_throttling(&cgroups.0, cgroup_mounts()?)
 }
 
 /// The root group cannot be frozen. In a cgroup namespace, another group appears as the root, but
@@ -81,27 +88,84 @@ const CGROUP_V2: MemoryFiles = MemoryFiles {
     usage_keys: ["anon", "shmem"],
 };
 
-/// Returns the directories of the given cgroups and of their visible ancestors.
 fn memory_cgroup_dirs(
     cgroups: &[ProcessCGroup],
     mounts: &[MountInfo],
 ) -> Vec<(PathBuf, &'static MemoryFiles)> {
+    let dirs = cgroup_dirs("memory", cgroups, mounts).into_iter();
+    dirs.map(|(dir, version)| match version {
+        CgroupVersion::V1 => (dir, &CGROUP_V1),
+        CgroupVersion::V2 => (dir, &CGROUP_V2),
+    })
+    .collect()
+}
+
+#[derive(Clone, Copy)]
+enum CgroupVersion {
+    V1,
+    V2,
+}
+
+/// Returns the directories in which `controller` can limit the given cgroups: their own, and then
+/// those of their visible ancestors.
+fn cgroup_dirs(
+    controller: &str,
+    cgroups: &[ProcessCGroup],
+    mounts: &[MountInfo],
+) -> Vec<(PathBuf, CgroupVersion)> {
     let mut dirs = Vec::new();
     for cgroup in cgroups {
-        let has_memory = cgroup.controllers.iter().any(|name| name == "memory");
+        let has_controller = cgroup.controllers.iter().any(|name| name == controller);
         for mount in mounts {
-            let files = match mount.fs_type.as_str() {
-                "cgroup2" if cgroup.hierarchy == 0 => &CGROUP_V2,
-                "cgroup" if has_memory => &CGROUP_V1,
+            let version = match mount.fs_type.as_str() {
+                "cgroup2" if cgroup.hierarchy == 0 => CgroupVersion::V2,
+                "cgroup" if has_controller && mount.super_options.contains_key(controller) => {
+                    CgroupVersion::V1
+                }
                 _ => continue,
             };
             // A container may have only its own cgroup mounted, under a path that it cannot see.
             let own = Path::new(&cgroup.pathname).strip_prefix(&mount.root);
             let ancestors = own.unwrap_or(Path::new("")).ancestors();
-            dirs.extend(ancestors.map(|dir| (mount.mount_point.join(dir), files)));
+            dirs.extend(ancestors.map(|dir| (mount.mount_point.join(dir), version)));
         }
     }
     dirs
+}
+
+/// Returns the quota with the most throttled time among the given cgroups and their ancestors. That
+/// need not be the lowest quota, because an ancestor's is shared with other processes.
+fn cgroup_cpu_throttling(cgroups: &[ProcessCGroup], mounts: &[MountInfo]) -> Option<CpuThrottling> {
+    let dirs = cgroup_dirs("cpu", cgroups, mounts).into_iter();
+    dirs.filter_map(|(dir, version)| read_cpu_throttling(&dir, version))
+        .min_by_key(|found| Reverse(found.throttled))
+}
+
+/// Returns `None` for a cgroup without a quota, which is "-1" in v1 and "max" in v2.
+fn read_cpu_throttling(dir: &Path, version: CgroupVersion) -> Option<CpuThrottling> {
+    let read = |file: &str| fs::read_to_string(dir.join(file)).ok();
+    let micros = |text: &str| text.trim().parse().ok().map(Duration::from_micros);
+    let statistic = |prefix: &str| {
+        let text = read("cpu.stat")?;
+        let value = text.lines().find_map(|line| line.strip_prefix(prefix))?;
+        value.parse::<u64>().ok()
+    };
+    match version {
+        CgroupVersion::V1 => Some(CpuThrottling {
+            quota: micros(&read("cpu.cfs_quota_us")?)?,
+            period: micros(&read("cpu.cfs_period_us")?)?,
+            throttled: Duration::from_nanos(statistic("throttled_time ")?),
+        }),
+        CgroupVersion::V2 => {
+            let limit = read("cpu.max")?;
+            let (quota, period) = limit.split_once(' ')?;
+            Some(CpuThrottling {
+                quota: micros(quota)?,
+                period: micros(period)?,
+                throttled: Duration::from_micros(statistic("throttled_usec ")?),
+            })
+        }
+    }
 }
 
 fn read_limit(dir: &Path, files: &MemoryFiles) -> Option<u64> {
@@ -143,8 +207,8 @@ pub(super) fn mount_points() -> Vec<PathBuf> {
     read_mounts().into_iter().map(|it| it.mount_point).collect()
 }
 
-/// Returns the cgroup mounts that can limit memory, or `None` while there are none. They are cached,
-/// because the limit is read periodically, and a host can have thousands of other mounts.
+/// Returns the cgroup mounts that can limit memory or CPU time, or `None` while there are none. They
+/// are cached, because the limits are read periodically, and a host can have thousands of other mounts.
 fn cgroup_mounts() -> Option<&'static [MountInfo]> {
     static MOUNTS: OnceLock<Vec<MountInfo>> = OnceLock::new();
     if let Some(mounts) = MOUNTS.get() {
@@ -152,8 +216,9 @@ fn cgroup_mounts() -> Option<&'static [MountInfo]> {
     }
     let mut mounts = read_mounts();
     mounts.retain(|mount| {
-        mount.fs_type == "cgroup2"
-            || mount.fs_type == "cgroup" && mount.super_options.contains_key("memory")
+        let options = &mount.super_options;
+        let can_limit = options.contains_key("memory") || options.contains_key("cpu");
+        mount.fs_type == "cgroup2" || mount.fs_type == "cgroup" && can_limit
     });
     (!mounts.is_empty()).then(|| MOUNTS.get_or_init(|| mounts).as_slice())
 }
@@ -198,14 +263,15 @@ mod tests {
 
     use super::*;
 
-    /// Computes the memory limit for a process whose `/proc/self/cgroup` contains the line
-    /// `cgroup`. Uses a fake cgroup mount whose root is `root` and that contains `files`.
-    fn compute_limit_with_fake_cgroup(
+    /// Calls `read` for a process whose `/proc/self/cgroup` contains the line `cgroup`. Uses a fake
+    /// cgroup mount whose root is `root` and that contains `files`.
+    fn read_fake_cgroup<T>(
         cgroup: &str,
         kind: &str,
         root: &str,
         files: &[(&str, &str)],
-    ) -> Option<u64> {
+        read: fn(&[ProcessCGroup], &[MountInfo]) -> T,
+    ) -> T {
         let directory = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let path = directory.path().join(name);
@@ -213,9 +279,76 @@ mod tests {
             fs::write(path, text).unwrap();
         }
         let point = directory.path().display();
-        let mount = format!("30 25 0:26 {root} {point} rw - {kind} cgroup rw");
+        let mount = format!("30 25 0:26 {root} {point} rw - {kind} cgroup rw,memory,cpu");
         let cgroups = ProcessCGroups::from_read(cgroup.as_bytes()).unwrap();
-        cgroup_memory_limit(&cgroups.0, &[MountInfo::from_line(&mount).unwrap()])
+        read(&cgroups.0, &[MountInfo::from_line(&mount).unwrap()])
+    }
+
+    fn compute_limit_with_fake_cgroup(
+        cgroup: &str,
+        kind: &str,
+        root: &str,
+        files: &[(&str, &str)],
+    ) -> Option<u64> {
+        read_fake_cgroup(cgroup, kind, root, files, cgroup_memory_limit)
+    }
+
+    fn throttling(throttled_ms: u64, quota_ms: u64) -> CpuThrottling {
+        CpuThrottling {
+            throttled: Duration::from_millis(throttled_ms),
+            quota: Duration::from_millis(quota_ms),
+            period: Duration::from_millis(100),
+        }
+    }
+
+    #[test]
+    fn cgroup_v2_cpu_quota_is_the_one_that_has_throttled_most() {
+        let read = |pod: &str, container: &str| {
+            let files = [
+                ("pod/cpu.max", pod),
+                ("pod/cpu.stat", "nr_throttled 7\nthrottled_usec 9000000\n"),
+                ("pod/zk/cpu.max", container),
+                ("pod/zk/cpu.stat", "nr_throttled 3\nthrottled_usec 2000\n"),
+            ];
+            read_fake_cgroup("0::/pod/zk", "cgroup2", "/", &files, cgroup_cpu_throttling)
+        };
+        let [none, low, high] = ["max 100000\n", "20000 100000\n", "50000 100000\n"];
+        assert_eq!(read(none, low), Some(throttling(2, 20)));
+        assert_eq!(read(high, none), Some(throttling(9000, 50)));
+        assert_eq!(read(high, low), Some(throttling(9000, 50)));
+        assert_eq!(read(none, none), None);
+    }
+
+    #[test]
+    fn cgroup_v1_cpu_quota_comes_from_the_cpu_controller() {
+        let read = |cgroup: &str, parent_quota: &str| {
+            let files = [
+                ("a/cpu.cfs_quota_us", parent_quota),
+                ("a/cpu.cfs_period_us", "100000\n"),
+                ("a/cpu.stat", "nr_throttled 7\nthrottled_time 29000000000\n"),
+                ("a/b/cpu.cfs_quota_us", "-1\n"),
+                ("a/b/cpu.cfs_period_us", "100000\n"),
+                ("a/b/cpu.stat", "nr_throttled 0\nthrottled_time 0\n"),
+            ];
+            read_fake_cgroup(cgroup, "cgroup", "/", &files, cgroup_cpu_throttling)
+        };
+        for cgroup in ["4:cpu,cpuacct:/a", "4:cpu,cpuacct:/a/b"] {
+            assert_eq!(read(cgroup, "5000\n"), Some(throttling(29_000, 5)));
+            assert_eq!(read(cgroup, "-1\n"), None);
+        }
+        assert_eq!(read("3:cpuset:/a", "5000\n"), None);
+    }
+
+    #[test]
+    fn cgroup_v1_controller_is_read_only_from_its_own_mount() {
+        let cgroups = ProcessCGroups::from_read(b"5:memory:/\n4:cpu:/\n".as_slice()).unwrap();
+        let mounts = parse_mounts(
+            b"30 25 0:26 / /memory rw - cgroup cgroup rw,memory\n\
+              31 25 0:27 / /cpu rw - cgroup cgroup rw,cpu,cpuacct\n",
+        );
+        let dirs = cgroup_dirs("cpu", &cgroups.0, &mounts);
+        let dirs: Vec<_> = dirs.iter().map(|(dir, _)| dir.as_path()).collect();
+        assert_eq!(dirs, [Path::new("/cpu")]);
     }
 
     #[test]
