@@ -11,9 +11,10 @@ use ox_command::layout::VERSION_DIR_NAME;
 use ox_command::target::ServerDirs;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{MIN_RETAINED_SNAPSHOTS, RealDisk, list_log_files, shell_quote};
+use rustix::fs::statvfs;
 
-/// The size above which the logs that a purge keeps are worth an explanation.
-const LARGE_LOG_BYTES: u64 = 16 << 20;
+/// The share of their volume from which the logs that a purge keeps are worth an explanation.
+const LARGE_LOG_PERCENT: u64 = 25;
 
 /// Disk usage in bytes.
 #[derive(Debug, Default)]
@@ -21,11 +22,34 @@ struct Usage {
     freed: u64,
     kept_snapshots: u64,
     kept_logs: u64,
+    /// The size of the logs' volume, if its file system reports one.
+    log_volume: Option<u64>,
 }
 
 impl Usage {
     fn has_large_logs(&self) -> bool {
-        self.kept_logs >= LARGE_LOG_BYTES.max(self.freed + self.kept_snapshots)
+        let threshold = self.log_volume.map(|size| size / 100 * LARGE_LOG_PERCENT);
+        threshold.is_some_and(|bytes| self.kept_logs >= bytes.max(self.freed + self.kept_snapshots))
+    }
+
+    fn describe(&self, config: Option<&Path>) -> String {
+        let mut text = match self.freed {
+            0 => "A purge would free nothing now".to_owned(),
+            bytes => format!("A purge would free {} MiB", bytes.div_ceil(1 << 20)),
+        };
+        if self.has_large_logs()
+            && let Some(volume) = self.log_volume
+        {
+            let config = shell_quote(config.unwrap_or("zoo.cfg".as_ref()));
+            text += &format!(
+                ". Recent logs take {} MiB of the volume's {} MiB, and even autopurge keeps them until \
+                 there are newer snapshots. A lower snapSizeLimitInKb causes those sooner. To find the \
+                 client that wrote the logs, run: oxkeeper history {config} / --recursive",
+                self.kept_logs >> 20,
+                volume >> 20
+            );
+        }
+        text
     }
 }
 
@@ -42,21 +66,7 @@ pub(super) fn describe_purge(
     volume: Option<&Path>,
     config: Option<&Path>,
 ) -> String {
-    let usage = measure(dirs, volume);
-    let mut text = match usage.freed {
-        0 => "A purge would free nothing now".to_owned(),
-        bytes => format!("A purge would free {} MiB", bytes.div_ceil(1 << 20)),
-    };
-    if usage.has_large_logs() {
-        let config = shell_quote(config.unwrap_or("zoo.cfg".as_ref()));
-        text += &format!(
-            ". Most of the space is in {} MiB of recent logs, which even autopurge keeps until there are \
-             newer snapshots. A lower snapSizeLimitInKb causes those sooner. To find the client that \
-             wrote the logs, run: oxkeeper history {config} / --recursive",
-            usage.kept_logs >> 20
-        );
-    }
-    text
+    measure(dirs, volume).describe(config)
 }
 
 fn measure(dirs: &ServerDirs, volume: Option<&Path>) -> Usage {
@@ -97,6 +107,10 @@ fn measure(dirs: &ServerDirs, volume: Option<&Path>) -> Usage {
         freed: old_files.map(|path| size(path)).sum(),
         kept_snapshots: kept.iter().map(|file| size(&file.path)).sum(),
         kept_logs: kept_logs.iter().map(|(path, _)| written(path)).sum(),
+        log_volume: statvfs(&log_dir)
+            .ok()
+            .map(|found| found.f_blocks.saturating_mul(found.f_frsize))
+            .filter(|bytes| *bytes > 0),
     }
 }
 
@@ -152,6 +166,23 @@ mod tests {
     }
 
     #[test]
+    fn logs_are_explained_only_if_they_are_a_large_part_of_the_volume() {
+        let describe = |logs_mib: u64, volume_mib: Option<u64>| {
+            let usage = Usage {
+                kept_logs: logs_mib << 20,
+                log_volume: volume_mib.map(|mib| mib << 20),
+                ..Usage::default()
+            };
+            usage.describe(None)
+        };
+        assert_eq!(describe(21, Some(300)), "A purge would free nothing now");
+        assert_eq!(describe(75, None), "A purge would free nothing now");
+        let text = describe(75, Some(300));
+        assert!(text.contains("75 MiB of the volume's 300 MiB"), "{text}");
+        assert!(text.ends_with("history zoo.cfg / --recursive"), "{text}");
+    }
+
+    #[test]
     fn preallocation_is_not_counted_as_log_data() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join(VERSION_DIR_NAME);
@@ -160,6 +191,8 @@ mod tests {
         log.resize(300_000, 0);
         fs::write(dir.join("log.1"), log).unwrap();
         let dirs = ServerDirs::from_paths(root.path(), None).unwrap();
-        assert_eq!(measure(&dirs, None).kept_logs, 70_000);
+        let usage = measure(&dirs, None);
+        assert_eq!(usage.kept_logs, 70_000);
+        assert!(usage.log_volume > Some(300_000));
     }
 }
