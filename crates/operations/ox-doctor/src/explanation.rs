@@ -94,6 +94,12 @@ impl FaultExplanation {
                             members running, and start or repair the others."
                     .into();
         }
+        if (id, severity) == (Id::Seq1, Severity::Problem) {
+            fault.title = "sequence numbers are exhausted".into();
+            fault.impact = "Every new sequential child gets the same number, so creates fail with \
+                            `NodeExists`, or a lock has several holders."
+                .into();
+        }
         fault
     }
 

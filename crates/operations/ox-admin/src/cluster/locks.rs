@@ -115,11 +115,7 @@ impl ClusterService {
             (recipe, leases, queue) = semaphore;
         }
         let holders = if recipe == Recipe::Lock {
-            queue
-                .names()
-                .take_while(|name| is_reader(name))
-                .count()
-                .max(1)
+            queue.lock_holder_count()
         } else if leases.ends_with_lease_of_waiter(&queue) {
             queue.first.pop_first();
             queue.total -= 1;
@@ -271,6 +267,16 @@ impl Scan {
         self.first.keys().map(|(_, name)| name.as_str())
     }
 
+    /// Returns how many of the first contenders hold the lock. Several can have the lowest number once
+    /// the parent's counter is exhausted.
+    fn lock_holder_count(&self) -> usize {
+        let readers = self.names().take_while(|name| is_reader(name));
+        let lowest = self.first.first_key_value().map(|((number, _), _)| *number);
+        let keys = self.first.keys();
+        let tied = keys.take_while(|(number, _)| Some(*number) == lowest);
+        readers.count().max(tied.count())
+    }
+
     /// Returns the parent, the name and the claim of each contender.
     fn entries(&self) -> impl Iterator<Item = (&str, &str, Option<Claim>)> {
         self.first
@@ -345,6 +351,22 @@ mod tests {
         ] {
             let found = (sequence_number(name), is_reader(name));
             assert_eq!(found, (sequence, reads), "{name}");
+        }
+    }
+
+    #[test]
+    fn contenders_that_share_the_lowest_number_all_hold_the_lock() {
+        for (names, holders) in [
+            ("a-lock-0000000001 b-lock-0000000002", 1),
+            ("a-lock-2147483647 b-lock-2147483647", 2),
+            ("c-lock-2147483646 a-lock-2147483647 b-lock-2147483647", 1),
+            ("read-0000000001 read-0000000002 write-0000000003", 2),
+        ] {
+            let mut scan = Scan::default();
+            for name in names.split(' ') {
+                scan.insert(sequence_number(name).unwrap(), name, None, 10);
+            }
+            assert_eq!(scan.lock_holder_count(), holders, "{names}");
         }
     }
 

@@ -119,9 +119,12 @@ impl TxnRecordChecker {
     pub(super) fn report_findings(self, dir: &Path, report: &mut DiagnosticReport) {
         for (path, counter) in &self.counters {
             let what = format!("{path} has {} sequence numbers left", i32::MAX - counter);
-            report
-                .findings
-                .push(Finding::new_warning(Id::Seq1, what).with_path(dir));
+            let finding = if *counter == i32::MAX {
+                Finding::new_problem(Id::Seq1, what)
+            } else {
+                Finding::new_warning(Id::Seq1, what)
+            };
+            report.findings.push(finding.with_path(dir));
         }
         let long = self.too_long.map(|(_, finding)| finding);
         let found = [long, self.poison, self.differs];

@@ -328,6 +328,31 @@ fn high_sequence_counter_is_reported_until_its_znode_is_deleted() {
 }
 
 #[test]
+fn exhausted_sequence_counter_is_a_problem() {
+    for (counter, exit_code, expected) in [
+        (
+            i32::MAX - 1,
+            4,
+            "(warning): sequence numbers are running out",
+        ),
+        (i32::MAX, 3, "(problem): sequence numbers are exhausted"),
+    ] {
+        let (root, dirs, mut tree) = create_test_data_dir();
+        let txns = vec![
+            make_create_txn("/q", Acl::ALL, 1),
+            make_create_txn("/q/a", Acl::ALL, counter),
+        ];
+        write_log(&dirs, &mut tree, Zxid(1), txns);
+        let report = check_offline_targets(&[CheckTarget::Directory(server_dirs(&root))], false, 0);
+        let mut text = Vec::new();
+        report.print_text(&mut text).unwrap();
+        let text = String::from_utf8(text).unwrap();
+        assert!(text.contains(expected), "{text}");
+        assert_eq!(report.exit_code(), exit_code, "{text}");
+    }
+}
+
+#[test]
 fn acl_finding_is_marked_if_snapshot_is_outdated() {
     let (root, dirs, mut tree) = create_test_data_dir();
     let is_marked = || {
