@@ -90,7 +90,10 @@ fn check_metrics(
     report: &mut DiagnosticReport,
 ) {
     let mut findings = Vec::from_iter(ensemble.members.iter().flat_map(load::check_member_load));
-    findings.extend(packet_size::check_packet_sizes(&ensemble.members, network));
+    findings.extend(packet_size::check_response_sizes(
+        &ensemble.members,
+        network,
+    ));
     ensemble.fetch_reports(servers, network);
     let is_known = |id, server: Option<&str>| {
         findings
@@ -107,8 +110,10 @@ fn check_metrics(
     report.observations.extend(load);
     report
         .observations
-        .extend(packet_size::check_packet_sizes(unreported, network));
+        .extend(packet_size::check_response_sizes(unreported, network));
     report.findings.extend(findings);
+    let large_writes = packet_size::note_large_writes(&ensemble.members, network);
+    report.notes.extend(large_writes);
 }
 
 #[cfg(test)]

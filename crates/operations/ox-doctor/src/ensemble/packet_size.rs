@@ -11,8 +11,8 @@ use crate::id::Id;
 /// The default of `jute.maxbuffer`.
 const DEFAULT_MAX_BUFFER: usize = 1_048_575;
 
-/// The packet size at which a warning is reported, in bytes.
-const WARNING_BYTES: usize = DEFAULT_MAX_BUFFER / 5 * 4;
+/// The packet size from which a write or a response is reported, in bytes.
+const LARGE_BYTES: usize = DEFAULT_MAX_BUFFER / 5 * 4;
 
 /// The maximum number of znodes named per finding.
 const MAX_LISTED_ZNODES: usize = 3;
@@ -20,10 +20,10 @@ const MAX_LISTED_ZNODES: usize = 3;
 impl LargeZnode {
     /// Returns `true` if the znode is worth reporting.
     pub(crate) fn is_large(&self) -> bool {
-        self.data_bytes >= WARNING_BYTES / 2
+        self.data_bytes >= LARGE_BYTES / 2
             || self
                 .child_list_bytes
-                .is_none_or(|bytes| bytes >= WARNING_BYTES / 2)
+                .is_none_or(|bytes| bytes >= LARGE_BYTES / 2)
     }
 
     fn estimated_response_bytes(&self) -> usize {
@@ -44,7 +44,25 @@ impl LargeZnode {
     }
 }
 
-pub(super) fn check_packet_sizes<'a>(
+/// Warns of large responses, which a client with a lower limit cannot read.
+pub(super) fn check_response_sizes<'a>(
+    members: impl IntoIterator<Item = &'a QueriedMember>,
+    network: &dyn Network,
+) -> Vec<Finding> {
+    let found = find_large_packets("a response", "max_client_response_size", members, network);
+    let with_cause = |finding: Finding| finding.with_cause(Cause::OversizedResponse);
+    found.into_iter().map(with_cause).collect()
+}
+
+/// Returns notes about large writes. They have not failed, because only an accepted write is proposed.
+pub(super) fn note_large_writes(members: &[QueriedMember], network: &dyn Network) -> Vec<String> {
+    let found = find_large_packets("an accepted write", "max_proposal_size", members, network);
+    found.into_iter().map(Finding::into_note).collect()
+}
+
+fn find_large_packets<'a>(
+    what: &str,
+    metric: &str,
     members: impl IntoIterator<Item = &'a QueriedMember>,
     network: &dyn Network,
 ) -> Vec<Finding> {
@@ -52,28 +70,15 @@ pub(super) fn check_packet_sizes<'a>(
     // All members have the same tree, so one search is enough.
     let mut suspects = None;
     for member in members {
-        for (what, metric, cause) in [
-            ("a write", "max_proposal_size", None),
-            (
-                "a response",
-                "max_client_response_size",
-                Some(Cause::OversizedResponse),
-            ),
-        ] {
-            let Some(size @ WARNING_BYTES..) = member.integer_metric(metric) else {
-                continue;
-            };
-            let suspects = suspects.get_or_insert_with(|| describe_suspects(member, network));
-            let text = format!(
-                "{what} was {size} bytes long; the default jute.maxbuffer is \
-                 {DEFAULT_MAX_BUFFER}. {suspects}"
-            );
-            let finding = Finding {
-                cause,
-                ..Finding::new_warning(Id::Jute1, text)
-            };
-            findings.push(finding.with_server(member.at.to_string()));
-        }
+        let Some(size @ LARGE_BYTES..) = member.integer_metric(metric) else {
+            continue;
+        };
+        let suspects = suspects.get_or_insert_with(|| describe_suspects(member, network));
+        let text = format!(
+            "{what} was {size} bytes long; the default jute.maxbuffer is {DEFAULT_MAX_BUFFER}. \
+             {suspects}"
+        );
+        findings.push(Finding::new_warning(Id::Jute1, text).with_server(member.at.to_string()));
     }
     findings
 }

@@ -365,6 +365,21 @@ fn load_that_only_the_reports_reveal_is_a_note() {
 }
 
 #[test]
+fn accepted_write_near_the_limit_is_only_a_note() {
+    for blocked in [&BLOCKED_BY_DEFAULT[..], &["conf", "cons"]] {
+        let report = FakeNetwork::with_healthy_ensemble()
+            .append_to_response(12, "mntr", "zk_max_proposal_size\t900107\n")
+            .with_reports_instead_of(blocked)
+            .run_checks();
+        assert_eq!(report.exit_code(), 0, "{report:?}");
+        assert_eq!(report.observations, []);
+        let notes = report.notes.iter();
+        let notes = notes.filter(|note| note.contains("an accepted write was 900107 bytes"));
+        assert_eq!(notes.count(), 1, "{report:?}");
+    }
+}
+
+#[test]
 fn digests_are_compared_without_the_whitelist_unless_they_are_disabled() {
     for (digest, exit_code) in [("-78", 3), ("0", 0)] {
         let report = FakeNetwork::with_healthy_ensemble()
@@ -422,7 +437,6 @@ fn responses_map_to_fault_ids() {
         (network().append_to_response(11, "mntr", "zk_connection_rejected\t3\n"), Id::Conn1, "rejected 3"),
         (network().replace_in_response(11, "conf", "Cnxns=60", "Cnxns=1"), Id::Conn1, "127.0.0.1 has 1 connections"),
         (network().append_to_response(11, "mntr", "zk_open_file_descriptor_count\t90\nzk_max_file_descriptor_count\t100\n"), Id::Fd1, "90 of 100"),
-        (network().append_to_response(12, "mntr", "zk_max_proposal_size\t1000000\n"), Id::Jute1, "a write was 1000000"),
         (network().append_to_response(12, "mntr", "zk_max_client_response_size\t75000000\n"), Id::Jute1, "/queue (2000000 children), /blob (900000 bytes of data)"),
         (network().append_to_response(11, "mntr", "zk_app_quota_count_limit_per_namespace\t5\nzk_app_quota_count_usage_per_namespace\t7\n"), Id::Quota1, "/app has 7 znodes"),
         (network().replace_in_response(11, "gtmk", "gtmk is not executed because it is not in the whitelist.\n", "306"), Id::Expose1, "every four-letter command"),
