@@ -47,8 +47,8 @@ use undo::repeated_deletion_is_attributed_and_undone;
 use undo::scenarios::{
     bad_deployment_is_reverted_except_for_a_fix, ephemeral_znodes_get_no_undo_advice,
     low_version_of_a_recreated_znode_is_named, outdated_logs_recreate_no_znode,
-    undo_refuses_bad_ranges_and_missing_permissions, undone_deletion_keeps_versions_and_counters,
-    versions_beyond_a_limit_are_named,
+    replaced_znode_gets_no_undo_command, undo_refuses_bad_ranges_and_missing_permissions,
+    undone_deletion_keeps_versions_and_counters, versions_beyond_a_limit_are_named,
 };
 use writers::writer_of_large_temporary_values_is_in_the_table;
 
@@ -74,6 +74,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         undo_refuses_bad_ranges_and_missing_permissions,
         outdated_logs_recreate_no_znode,
         low_version_of_a_recreated_znode_is_named,
+        replaced_znode_gets_no_undo_command,
         random_undos_keep_unselected_changes,
         writer_of_large_temporary_values_is_in_the_table,
         ephemeral_znodes_get_no_undo_advice,

@@ -331,6 +331,25 @@ pub(in crate::disks::restore) fn low_version_of_a_recreated_znode_is_named()
     Ok(())
 }
 
+pub(in crate::disks::restore) fn replaced_znode_gets_no_undo_command() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut operator] = site.connect();
+    app.create("/config", b"old", 0);
+    delete(&mut operator, &["/config"]);
+    assert_eq!(site.history("/config").1.len(), 1);
+    operator.create("/config", b"new", 0);
+    for options in ["/config", "/config --op delete"] {
+        let (text, commands) = site.history(options);
+        assert!(commands.is_empty(), "{text}");
+        assert!(text.contains("the znode has been recreated"), "{text}");
+    }
+    delete(&mut operator, &["/config"]);
+    operator.create("/config", b"", EPHEMERAL);
+    operator.close();
+    assert_eq!(site.history("/config").1.len(), 1);
+    Ok(())
+}
+
 pub(in crate::disks::restore) fn ephemeral_znodes_get_no_undo_advice() -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app] = site.connect();

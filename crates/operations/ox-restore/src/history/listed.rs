@@ -23,6 +23,8 @@ pub(super) struct ListedChanges {
     pub(super) deletion: Option<(Zxid, SessionId)>,
     /// The last overwrite by each of the last sessions, oldest first, if `--op` selects overwrites.
     pub(super) overwrites: Vec<SessionOverwrites>,
+    /// Whether the requested znode was created, and has not been deleted since.
+    pub(super) is_present: bool,
     /// The last creation of the requested znode.
     created_at: Zxid,
 }
@@ -30,8 +32,15 @@ pub(super) struct ListedChanges {
 impl ListedChanges {
     fn on_change(&mut self, event: &ZnodeChangeEvent<'_>, arguments: &HistoryArgs) {
         let is_requested = event.path == arguments.path;
+        let is_deletion = matches!(
+            event.kind,
+            ChangeKind::Deleted | ChangeKind::DeletedWithSession
+        );
         if is_requested && event.kind == ChangeKind::Created {
             self.created_at = event.zxid;
+            self.is_present = true;
+        } else if is_requested && is_deletion {
+            self.is_present = false;
         }
         if !arguments.passes_filters(event.time, event.kind)
             || is_within_subtree(event.path, ZOOKEEPER_PATH)

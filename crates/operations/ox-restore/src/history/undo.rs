@@ -30,7 +30,7 @@ impl UndoAdvice<'_> {
     pub(super) fn describe(&self, mut listed: ListedChanges) -> Result<Vec<String>, CallerError> {
         let mut lines = Vec::new();
         if let Some(deleted_by) = listed.deletion {
-            lines = self.describe_deletion(deleted_by)?;
+            lines = self.describe_deletion(deleted_by, listed.is_present)?;
         }
         let is_listed = |time, kind| self.arguments.passes_filters(time, kind);
         let sessions = &mut listed.overwrites;
@@ -47,7 +47,11 @@ impl UndoAdvice<'_> {
         Ok(lines)
     }
 
-    fn describe_deletion(&self, deleted_by: (Zxid, SessionId)) -> Result<Vec<String>, CallerError> {
+    fn describe_deletion(
+        &self,
+        deleted_by: (Zxid, SessionId),
+        is_recreated: bool,
+    ) -> Result<Vec<String>, CallerError> {
         let (path, since) = (&self.scope.path, self.arguments.since);
         let Some(deletion) = find_enclosing_deletion(self.directory, path, deleted_by, since)?
         else {
@@ -91,7 +95,12 @@ impl UndoAdvice<'_> {
                 format_count(counts.omitted, "other deletion")
             ));
         }
-        lines.extend(self.format_command(deletion.range, deletion.sessions, subtree)?);
+        // An undo keeps a recreated znode, so it would change nothing.
+        if is_recreated && counts.znodes == 1 && counts.writes == 0 {
+            lines.push("No command is printed, because the znode has been recreated.".to_owned());
+        } else {
+            lines.extend(self.format_command(deletion.range, deletion.sessions, subtree)?);
+        }
         Ok(lines)
     }
 
