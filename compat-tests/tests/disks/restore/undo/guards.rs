@@ -58,7 +58,11 @@ pub(in crate::disks::restore) fn undo_warns_of_an_applications_values() -> Resul
         let first = set(client, "/app/ids", &format!("{is_application}"));
         let last = set(client, "/app/config", &format!("{is_application}"));
         let undo = format!("--undo {first:#x}..{last:#x}");
-        let text = site.restore(&undo, 0, &["may need a restart", "Planned 2 changes"]);
+        let text = site.restore(
+            &undo,
+            0,
+            &["keep acting on the wrong value", "Planned 2 changes"],
+        );
         assert_eq!(text.contains(WARNING), is_application, "{text}");
         let text = site.restore(&format!("{undo} --path /app/config"), 0, &["restart"]);
         assert!(!text.contains("warning"), "{text}");

@@ -26,8 +26,8 @@ use crate::undo::{Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPl
 use queue::UndoQueue;
 use report::UndoReport;
 
-const APPLICATIONS_NOTE: &str = "applications may need a restart to see the undo, and files that \
-    they have deleted do not come back";
+const APPLICATIONS_NOTE: &str = "applications can keep acting on the wrong value until they restart, \
+    and deleted files do not come back";
 
 const CREDENTIALS_NOTE: &str = "some recreated znodes have a restrictive ACL. Without credentials for \
     it, they come back at version 0 and without their children; see --digest-auth-file and --cert";
