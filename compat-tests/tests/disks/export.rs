@@ -346,7 +346,7 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
         ),
         (
             expect_failure(&["export", "nowhere", "/app"]),
-            "neither a local path nor a host:port",
+            "nowhere does not exist, and is not a host:port",
         ),
         (
             expect_failure(&["export", &address, "/other"]),

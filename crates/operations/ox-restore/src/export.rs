@@ -158,7 +158,7 @@ fn export_subtree(
             export_from_server(client, top, &mut writer).await
         })?
     } else {
-        return Err(format!("{source} is neither a local path nor a host:port address").into());
+        return Err(format!("{source} does not exist, and is not a host:port address").into());
     };
     drop(progress);
     if writer.znodes == 0 {
