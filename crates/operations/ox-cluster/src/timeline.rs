@@ -1,5 +1,6 @@
 //! Formats a timeline. All text from a server is escaped.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use ox_admin::cluster::{
@@ -19,11 +20,12 @@ const ROUTINE_MS: i64 = 10_000;
 const TRUNCATION_PREFIX: &str = "Truncating log";
 
 pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String {
+    let client_members = find_client_members(timeline, query);
     let unfolded = timeline.events.iter().filter(|entry| !entry.is_folded);
     let (routine, shown): (Vec<_>, Vec<_>) = unfolded.partition(|entry| {
-        query.session.is_none()
-            && query.client.is_none()
-            && is_routine_step(entry, &timeline.events)
+        let resumes_serving_client = matches!(entry.event.kind, EventKind::Serving { .. })
+            && client_members.contains(&entry.member);
+        !resumes_serving_client && is_routine_step(entry, &timeline.events)
     });
     let events = shown.into_iter().map(|entry| {
         let event = &entry.event;
@@ -84,6 +86,21 @@ pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String
     text.extend(timeline.clients.as_ref().map(format_client_details));
     text.extend(timeline.diagnosis.iter().map(format_diagnosis));
     text
+}
+
+/// Returns the members to which the session or the client of `query` has been connected.
+fn find_client_members(timeline: &Timeline, query: &EventQuery) -> BTreeSet<Option<i64>> {
+    if query.session.is_none() && query.client.is_none() {
+        return BTreeSet::new();
+    }
+    let events = timeline.events.iter();
+    let own_events = events.filter(|entry| entry.event.client.is_some());
+    let sessions = timeline.clients.iter().flat_map(|found| &found.sessions);
+    let connections = sessions.flat_map(|session| &session.connections);
+    own_events
+        .map(|entry| entry.member)
+        .chain(connections.map(|connection| connection.member))
+        .collect()
 }
 
 /// Returns whether an entry is a step of a clean stop, or of a prompt return to service. `entries` must
@@ -218,6 +235,46 @@ mod tests {
             "text": message, "message": message, "session": null, "client": null, "users": [],
         });
         serde_json::from_value(entry).unwrap()
+    }
+
+    fn entry_at(time_ms: i64, member: i64, kind: EventKind, text: &str) -> TimelineEntry {
+        let mut entry = entry("server-started", text);
+        entry.member = Some(member);
+        entry.event.time_ms = time_ms;
+        entry.event.kind = kind;
+        entry
+    }
+
+    const FOLLOWS: EventKind = EventKind::Serving {
+        epoch: 2,
+        leader: Some(2),
+    };
+
+    #[test]
+    fn client_timeline_omits_routine_steps_except_its_own_members_return() {
+        let mut connected = entry_at(0, 1, EventKind::SessionClosed, "client event");
+        connected.event.client = Some(([127, 0, 0, 1], 5000).into());
+        let synchronization = EventKind::Synchronization { peer: 2 };
+        let timeline = Timeline {
+            events: vec![
+                connected,
+                entry_at(1, 1, EventKind::ServerStarted, "started"),
+                entry_at(2, 3, EventKind::ServerStarted, "started"),
+                entry_at(3, 1, synchronization, "synchronizing"),
+                entry_at(4, 1, FOLLOWS, "own member serves"),
+                entry_at(5, 3, FOLLOWS, "other member serves"),
+            ],
+            ..Timeline::default()
+        };
+        let query = EventQuery {
+            session: Some(7),
+            ..EventQuery::default()
+        };
+        let text = format_timeline(&timeline, &query);
+        assert!(text.contains("own member serves"), "{text}");
+        assert!(text.contains("Omitted 2 steps"), "{text}");
+        let text = format_timeline(&timeline, &EventQuery::default());
+        assert!(text.contains("Omitted 3 steps"), "{text}");
     }
 
     #[test]
