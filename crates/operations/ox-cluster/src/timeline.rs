@@ -140,15 +140,43 @@ fn is_routine_step(entry: &TimelineEntry, entries: &[TimelineEntry]) -> bool {
             })
         }
         EventKind::Serving {
-            leader: Some(_), ..
-        } => has(entry.member, earlier..=time_ms, |kind| {
-            matches!(
-                kind,
-                EventKind::ServerStarted | EventKind::ElectionStarted { .. }
-            )
-        }),
+            leader: Some(leader),
+            ..
+        } => match find_last_loss(entries, leader, earlier..=time_ms) {
+            // The loss counts the remaining voters. Unless a restart of this member explains it, it
+            // could be taken for a lost quorum without this entry.
+            Some((lost, lost_ms)) => {
+                entry.member == Some(lost)
+                    && has(entry.member, lost_ms..=time_ms, |kind| {
+                        kind == EventKind::ServerStarted
+                    })
+            }
+            None => has(entry.member, earlier..=time_ms, |kind| {
+                matches!(
+                    kind,
+                    EventKind::ServerStarted | EventKind::ElectionStarted { .. }
+                )
+            }),
+        },
         _ => false,
     }
+}
+
+/// Returns the last learner that `leader` has lost within `period`, and the time of the loss.
+fn find_last_loss(
+    entries: &[TimelineEntry],
+    leader: i64,
+    period: RangeInclusive<i64>,
+) -> Option<(i64, i64)> {
+    let start = entries.partition_point(|entry| entry.event.time_ms < *period.start());
+    let end = entries.partition_point(|entry| entry.event.time_ms <= *period.end());
+    let mut newest_first = entries.get(start..end)?.iter().rev();
+    newest_first.find_map(|entry| match entry.event.kind {
+        EventKind::LearnerLost { peer } if entry.member == Some(leader) => {
+            Some((peer, entry.event.time_ms))
+        }
+        _ => None,
+    })
 }
 
 /// Returns whether a member may lack events that the query asks for, or has shifted their times.
@@ -275,6 +303,19 @@ mod tests {
         assert!(text.contains("Omitted 2 steps"), "{text}");
         let text = format_timeline(&timeline, &EventQuery::default());
         assert!(text.contains("Omitted 3 steps"), "{text}");
+    }
+
+    #[test]
+    fn member_that_joins_after_the_loss_of_another_is_shown() {
+        let entries = [
+            entry_at(0, 1, EventKind::ServerStarted, ""),
+            entry_at(100, 2, EventKind::LearnerLost { peer: 3 }, ""),
+            entry_at(127, 1, FOLLOWS, ""),
+            entry_at(500, 3, EventKind::ServerStarted, ""),
+            entry_at(600, 3, FOLLOWS, ""),
+        ];
+        assert!(!is_routine_step(&entries[2], &entries));
+        assert!(is_routine_step(&entries[4], &entries));
     }
 
     #[test]
