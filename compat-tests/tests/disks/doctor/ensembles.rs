@@ -352,7 +352,7 @@ fn expired_certificate_is_detected() -> Result<(), SkipReason> {
     }
     let server = setup.start()?;
     let config = home.path().join("zoo.cfg").display().to_string();
-    let problem = "the TLS certificate for clients has expired";
+    let problem = "has expired (TLS for clients)";
     compat_tests::programs::expect_exit(&["cluster", "status", &config], 3, &[problem]);
     for word in [server.address().to_string(), config] {
         let seen = findings_by_id(&[&word]);

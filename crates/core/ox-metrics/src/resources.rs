@@ -12,7 +12,7 @@ use crate::registry::Metrics;
 pub enum Alarm {
     /// The tree has reached the memory limit. A leader rejects writes that grow it.
     Memory,
-    /// A data directory is low on free space.
+    /// A data directory is low on free space or inodes.
     Disk,
 }
 
@@ -43,6 +43,8 @@ pub struct ResourceStatus {
     pub memory_limit: Option<u64>,
     /// The free space of the fuller data directory, if it is known.
     pub disk_free: Option<u64>,
+    /// Whether that directory's volume has run out of inodes.
+    pub lacks_inodes: bool,
     /// The free space below which the disk alarm is active.
     pub disk_threshold: u64,
     /// How long the running write and sync of the transaction log has taken so far.
@@ -61,6 +63,8 @@ impl ResourceStatus {
     pub fn is_active(&self, alarm: Alarm) -> bool {
         match alarm {
             Alarm::Memory => self.memory_limit.is_some_and(|it| self.memory_used >= it),
+            // A threshold of 0 disables the alarm.
+            Alarm::Disk if self.lacks_inodes => self.disk_threshold > 0,
             Alarm::Disk => self.disk_free.is_some_and(|it| it < self.disk_threshold),
         }
     }
@@ -79,7 +83,7 @@ impl ResourceStatus {
             ),
             (
                 "ext_disk_alarm",
-                "1 if the free disk space is below diskAlarmThresholdInMb, otherwise 0.",
+                "1 if the free disk space is below diskAlarmThresholdInMb or the inodes are exhausted, otherwise 0.",
                 Some(self.is_active(Alarm::Disk).into()),
             ),
             (

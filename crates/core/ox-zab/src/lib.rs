@@ -51,7 +51,7 @@ pub use leader::{TransferError, TransferTarget};
 pub use output::{CoreAction, NetworkAction, PeerOutput, ServingRole};
 pub use overtaking::is_urgent_packet;
 pub use peer::{InitialMembership, Peer};
-pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
+pub use quorum::{AckTracker, RequiredQuorums, contains_quorum, failures_tolerated};
 pub use recovery::{DataStateReport, StartupState, VoterWait};
 pub use relay_message::RelayMessage;
 pub use report::{PeerReport, ReportKind, RoleEnd};

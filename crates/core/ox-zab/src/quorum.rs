@@ -41,6 +41,40 @@ fn has_quorum(config: &EnsembleConfig, is_counted: impl Fn(ServerId) -> bool) ->
     won > groups / 2
 }
 
+/// Returns how many of the voters in `up` may fail in the worst case without loss of the quorum, or
+/// `None` if they are not a quorum.
+pub fn failures_tolerated(config: &EnsembleConfig, up: &BTreeSet<ServerId>) -> Option<usize> {
+    let groups: Vec<Vec<ServerId>> = if config.groups.is_empty() {
+        vec![config.voters().collect()]
+    } else {
+        config
+            .groups
+            .values()
+            .map(|it| it.iter().copied().collect())
+            .collect()
+    };
+    let weight = |id: &ServerId| i128::from(config.voting_weight(*id).max(0));
+    // For each group that counts, the fewest failures that leave it without a majority.
+    let mut costs = Vec::new();
+    for group in groups {
+        let total: i128 = group.iter().map(weight).sum();
+        let mut left: Vec<_> = group
+            .iter()
+            .filter(|id| up.contains(id))
+            .map(weight)
+            .collect();
+        left.sort_unstable();
+        let before = left.len();
+        while left.iter().sum::<i128>() * 2 > total && left.pop().is_some() {}
+        if total > 0 {
+            costs.push(before - left.len());
+        }
+    }
+    costs.sort_unstable();
+    let fatal: usize = costs.iter().take(costs.len().div_ceil(2)).sum();
+    fatal.checked_sub(1)
+}
+
 /// A set of voter indexes. It allocates only for indexes from 64 on.
 #[derive(Clone, Debug, Default, Hash)]
 struct VoterBitSet {
@@ -273,6 +307,33 @@ mod tests {
             .map(|&(id, weight)| (ServerId(id), weight))
             .collect();
         config
+    }
+
+    #[test]
+    fn tolerated_failures_are_the_fewest_that_lose_the_quorum_minus_one() {
+        let configs = [
+            config_with_voters(1..=3),
+            config_with_voters(1..=4),
+            config_with_voters(1..=5),
+            config_with_groups(&[&[1, 2, 3]], &[(1, 3)]),
+            config_with_groups(&[&[1, 2], &[3, 4, 5], &[6]], &[(3, 2), (6, 0)]),
+            config_with_groups(&[&[1, 2, 3], &[4, 5, 6], &[7]], &[]),
+        ];
+        for config in configs {
+            let ids = Vec::from_iter(config.members.keys().copied());
+            let select = |mask: u32| {
+                let selected = (0..).zip(&ids).filter(|(bit, _)| mask & (1 << bit) != 0);
+                BTreeSet::from_iter(selected.map(|(_, id)| *id))
+            };
+            for up in 0..1_u32 << ids.len() {
+                let fatal = (0..=up)
+                    .filter(|failed| failed & !up == 0)
+                    .filter(|failed| !contains_quorum(&config, &select(up & !failed)));
+                let fewest = fatal.map(u32::count_ones).min().unwrap() as usize;
+                let tolerated = failures_tolerated(&config, &select(up));
+                assert_eq!(tolerated, fewest.checked_sub(1), "{config} {up:b}");
+            }
+        }
     }
 
     /// Asserts that `contains_quorum` and the ACK tracker both give the expected result.

@@ -19,8 +19,9 @@ use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::events::EventRecord;
 use crate::handler::HandlerSlot;
-use crate::resources::{DiskSpace, default_disk_threshold};
+use crate::resources::{Volume, default_disk_threshold};
 use crate::restart_alarm::RestartAlarm;
+use crate::samples::Samples;
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
@@ -35,7 +36,7 @@ pub struct ServerContext {
     /// The configuration at startup. [`Self::current_config`] has the reloaded settings.
     pub config: Config,
     pub(crate) current: CurrentConfig,
-    pub(crate) disk_space: DiskSpace,
+    pub(crate) samples: Samples,
     pub(crate) available_memory: AvailableMemory,
     pub(crate) tree_growth: GrowthTrigger,
     pub clock: ServerClock,
@@ -86,7 +87,10 @@ impl ServerContext {
 
     /// Returns the memory and disk usage, from which the alarms follow. Locks the database.
     pub fn resource_status(&self) -> ResourceStatus {
-        let volume = *self.disk_space.0.lock();
+        self.resource_status_with(self.samples.disk().map(|disk| disk.volume))
+    }
+
+    pub(crate) fn resource_status_with(&self, volume: Option<Volume>) -> ResourceStatus {
         let threshold = self.current_config().overload.disk_threshold;
         let database = self.storage.database.read();
         let memory_used = database.tree.memory_bytes() as u64;
@@ -95,6 +99,7 @@ impl ServerContext {
             memory_used,
             memory_limit: database.limits.memory_bytes.map(|bytes| bytes as u64),
             disk_free: volume.map(|volume| volume.free),
+            lacks_inodes: volume.is_some_and(|volume| volume.lacks_inodes),
             disk_threshold: threshold.unwrap_or_else(|| {
                 default_disk_threshold(volume.map_or(0, |volume| volume.size), next_files)
             }),

@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ox_metrics::process;
 use ox_metrics::resources::{Alarm, ResourceStatus};
 use ox_net::LogRateLimiter;
 use ox_replica::{Limit, LimitRejections};
@@ -16,10 +17,12 @@ use crate::clock::duration_ms;
 use crate::context::ServerContext;
 use crate::events::{Event, EventKind, EventRecord};
 use crate::file_monitor::spawn_file_monitor;
+use crate::health::check_disk;
 use crate::memory::spawn_memory_monitor;
 use crate::monitor_thread::MonitorThread;
-use crate::resources::{MIB, fullest_volume};
+use crate::resources::MIB;
 use crate::restart_alarm::{self, WatchedLaunch, spawn_preflight_monitor};
+use crate::samples::FsyncTotals;
 use crate::slowness::SlownessMonitor;
 
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +30,7 @@ const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 /// How late the monitor must wake to report a pause. Apache ZooKeeper's pause monitor has this default.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 
-/// The number of monitor intervals after which the cgroup's limit is read again.
+/// The number of monitor intervals after which the cgroup is read again, and the syncs are sampled.
 const INTERVALS_PER_LIMIT_CHECK: u64 = 5;
 
 /// Starts this monitor and those of the memory, the files and the next start. They run until `stop` is cancelled, which
@@ -65,20 +68,25 @@ fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThr
         context.events.on_tick();
         restart_alarm::publish(context);
         slowness.sample(context);
-        let volume = fullest_volume(&context.storage.dirs);
-        *context.disk_space.0.lock() = volume;
+        context
+            .samples
+            .sample_disk(&context.storage.dirs, |volume| {
+                context
+                    .resource_status_with(Some(volume))
+                    .is_active(Alarm::Disk)
+            });
         checks += 1;
-        if checks.is_multiple_of(INTERVALS_PER_LIMIT_CHECK)
-            && let Some(change) = context.refresh_limits()
-        {
-            tracing::info!("{change}");
+        if checks.is_multiple_of(INTERVALS_PER_LIMIT_CHECK) {
+            let samples = &context.samples;
+            samples.syncs.record(FsyncTotals::read(&context.metrics));
+            samples
+                .cpu
+                .record(Instant::now(), process::cpu_throttling());
+            if let Some(change) = context.refresh_limits() {
+                tracing::info!("{change}");
+            }
         }
-        let has_resident_alarm = context.metrics.has_resident_memory_alarm();
-        log.log_changes(
-            &context.events,
-            &context.resource_status(),
-            has_resident_alarm,
-        );
+        log.log_changes(context);
         let database = context.storage.database.read();
         context.metrics.namespaces.remove_deleted(&database.tree);
         due = Instant::now() + MONITOR_INTERVAL;
@@ -107,15 +115,11 @@ struct ResourceLog {
 }
 
 impl ResourceLog {
-    fn log_changes(
-        &mut self,
-        events: &EventRecord,
-        status: &ResourceStatus,
-        has_resident_alarm: bool,
-    ) {
+    fn log_changes(&mut self, context: &ServerContext) {
+        let (events, status) = (&context.events, &context.resource_status());
         for alarm in Alarm::ALL {
             match (self.alarms.contains(&alarm), status.is_active(alarm)) {
-                (false, true) => log_raised_alarm(events, alarm, status),
+                (false, true) => log_raised_alarm(context, alarm, status),
                 (true, false) => {
                     let message = format!("{} alarm cleared", alarm.name());
                     events.emit(Level::INFO, Event::new(EventKind::Alarm, message));
@@ -127,7 +131,8 @@ impl ResourceLog {
         if status.rejections == self.rejections || self.limiter.record_event().is_none() {
             return;
         }
-        let is_process_full = has_resident_alarm && !status.is_active(Alarm::Memory);
+        let is_process_full =
+            context.metrics.has_resident_memory_alarm() && !status.is_active(Alarm::Memory);
         for limit in Limit::ALL {
             let key = match limit {
                 Limit::Memory if is_process_full => "the available memory",
@@ -145,14 +150,15 @@ impl ResourceLog {
     }
 }
 
-fn log_raised_alarm(events: &EventRecord, alarm: Alarm, status: &ResourceStatus) {
+fn log_raised_alarm(context: &ServerContext, alarm: Alarm, status: &ResourceStatus) {
     let problem = match alarm {
         Alarm::Memory => {
             "the tree has reached the memory limit, at which a leader rejects writes that grow it; \
              delete data or raise memoryLimitInMb"
+                .to_owned()
         }
         Alarm::Disk => {
-            "a data directory is low on disk space; purge old snapshots or enlarge the volume"
+            check_disk(context, status).map_or_else(String::new, |problem| problem.describe_facts())
         }
     };
     let (name, id) = (alarm.name(), alarm.fault_id());
@@ -169,5 +175,5 @@ fn log_raised_alarm(events: &EventRecord, alarm: Alarm, status: &ResourceStatus)
             "{message}"
         ),
     }
-    events.store(Event::new(EventKind::Alarm, message));
+    context.events.store(Event::new(EventKind::Alarm, message));
 }

@@ -5,8 +5,6 @@ use std::path::Path;
 use ox_config::{Config, OverloadSettings};
 use ox_metrics::process;
 use ox_replica::{MultiReadLimits, ResourceLimits};
-use ox_txnlog::DataDirs;
-use parking_lot::Mutex;
 
 pub(crate) const MIB: u64 = 1 << 20;
 
@@ -16,6 +14,9 @@ const BUFFER_RESERVE_BYTES: u64 = 256 * MIB;
 
 /// The upper bound of the default disk threshold, unless the next snapshot needs more.
 const MAX_DISK_RESERVE_BYTES: u64 = 2048 * MIB;
+
+/// The number of free inodes below which the disk alarm is raised.
+const MIN_FREE_INODES: u64 = 16;
 
 /// Returns the limits for `config`.
 pub(crate) fn resolve_limits(config: &Config, available: u64) -> ResourceLimits {
@@ -74,21 +75,12 @@ pub(crate) fn default_disk_threshold(volume_size: u64, next_files: u64) -> u64 {
         .max(next_files)
 }
 
-/// The latest sample of the volume that has the least free space.
-#[derive(Debug)]
-pub(crate) struct DiskSpace(pub(crate) Mutex<Option<Volume>>);
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Volume {
     pub(crate) free: u64,
     pub(crate) size: u64,
-}
-
-impl DiskSpace {
-    /// Takes the first sample. Blocks.
-    pub(crate) fn new(dirs: &DataDirs) -> Self {
-        Self(Mutex::new(fullest_volume(dirs)))
-    }
+    /// Whether too few inodes are free for the next snapshot and log.
+    pub(crate) lacks_inodes: bool,
 }
 
 impl Volume {
@@ -99,14 +91,10 @@ impl Volume {
         (stat.f_blocks > 0).then(|| Self {
             free: stat.f_bavail.saturating_mul(stat.f_frsize),
             size: stat.f_blocks.saturating_mul(stat.f_frsize),
+            // A file system that allocates inodes on demand reports none.
+            lacks_inodes: stat.f_files > 0 && stat.f_favail < MIN_FREE_INODES,
         })
     }
-}
-
-pub(crate) fn fullest_volume(dirs: &DataDirs) -> Option<Volume> {
-    dirs.distinct_dirs()
-        .filter_map(Volume::of)
-        .min_by_key(|volume| volume.free)
 }
 
 #[cfg(test)]

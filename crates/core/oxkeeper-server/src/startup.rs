@@ -33,8 +33,9 @@ use crate::handler::HandlerSlot;
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
 use crate::resource_monitor::start_monitors;
-use crate::resources::{self, DiskSpace};
+use crate::resources;
 use crate::restart_alarm::{RestartAlarm, WatchedLaunch};
+use crate::samples::Samples;
 use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::status::StatusCell;
@@ -226,7 +227,7 @@ impl LoadedState {
         let context = Arc::new(ServerContext {
             clock: ServerClock::start(),
             current: CurrentConfig::new(&config),
-            disk_space: DiskSpace::new(&storage.dirs),
+            samples: Samples::new(&storage.dirs),
             available_memory,
             tree_growth: GrowthTrigger::default(),
             storage: Arc::new(storage),

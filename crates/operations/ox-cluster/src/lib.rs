@@ -6,6 +6,7 @@ pub mod four_letter_word;
 pub mod lost_files;
 mod path_users;
 mod status;
+pub mod survey;
 pub mod tables;
 pub mod target;
 mod timeline;
@@ -29,6 +30,7 @@ use target::{Target, TargetArgs};
 
 pub use events::{fetch_refusals, fetch_session_clients};
 pub use path_users::describe_path_users;
+pub use status::collect_status;
 
 /// The exit code if the ensemble is degraded, or if part of the result is missing.
 const EXIT_DEGRADED: u8 = 3;
@@ -146,7 +148,10 @@ pub fn run(command: &ClusterCommand) -> ExitCode {
     }) = command;
     output::run(|out| {
         let target = Target::resolve(arguments)?;
-        let outcome = block_on(execute(command, target))??;
+        let outcome = match command {
+            ClusterCommand::Status(_) => show_status(&target)?,
+            _ => block_on(execute(command, target))??,
+        };
         let written = if arguments.json {
             writeln!(out, "{}", outcome.json)
         } else {
@@ -158,24 +163,24 @@ pub fn run(command: &ClusterCommand) -> ExitCode {
     })
 }
 
+fn show_status(target: &Target) -> Result<Outcome, CallerError> {
+    let (status, warnings) = collect_status(target)?;
+    Ok(Outcome {
+        text: tables::format_status(&status),
+        json: format_json(&status),
+        warnings,
+        code: match status.health {
+            Health::Healthy => 0,
+            Health::Degraded | Health::Unknown => EXIT_DEGRADED,
+            Health::Unavailable => EXIT_UNAVAILABLE,
+        },
+    })
+}
+
 async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, CallerError> {
-    if !matches!(command, ClusterCommand::Status(_)) {
-        target.reject_apache().await?;
-    }
+    target.reject_apache().await?;
     Ok(match command {
-        ClusterCommand::Status(_) => {
-            let (status, warnings) = status::collect_status(target).await?;
-            Outcome {
-                text: tables::format_status(&status),
-                json: format_json(&status),
-                warnings,
-                code: match status.health {
-                    Health::Healthy => 0,
-                    Health::Degraded | Health::Unknown => EXIT_DEGRADED,
-                    Health::Unavailable => EXIT_UNAVAILABLE,
-                },
-            }
-        }
+        ClusterCommand::Status(_) => unreachable!("the survey runs outside a runtime"),
         ClusterCommand::Sessions { filter, limit, .. } => {
             let (filter, limit) = (filter.clone().unwrap_or_default(), *limit);
             let list: SessionList = target.execute(&Command::Sessions { filter, limit }).await?;

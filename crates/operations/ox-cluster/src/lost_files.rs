@@ -53,7 +53,7 @@ pub fn own_member(status: &mut ClusterStatus) -> Option<&mut MemberStatus> {
 
 /// Returns numbered steps if a member has lost files. All text from a server is escaped.
 pub fn describe_rescue(status: &ClusterStatus) -> Option<String> {
-    let mut affected = Vec::from_iter(status.members.iter().filter(|it| it.lost_file.is_some()));
+    let mut affected = Vec::from_iter(status.members.iter().filter(|it| it.lost_file().is_some()));
     affected.sort_by_key(|member| (member.role == Some(Role::Leader), member.voter));
     let last = *affected.last()?;
     let voters = status.members.iter().filter(|member| member.voter).count();
@@ -125,6 +125,8 @@ fn quote_address(member: &MemberStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ox_server::health::Problem;
+
     use super::*;
 
     /// Returns the steps for members with these roles, of which those marked true have lost a file.
@@ -134,7 +136,9 @@ mod tests {
             address: Some("zk;\u{1b}[2J:2181".to_owned()),
             voter: role != Role::Observer,
             role: Some(role),
-            lost_file: has_lost_file.then(String::new),
+            problems: Vec::from_iter(has_lost_file.then(|| Problem::LostFile {
+                fault: String::new(),
+            })),
             ..MemberStatus::default()
         };
         describe_rescue(&ClusterStatus {

@@ -12,7 +12,7 @@ const MAX_COLUMN_WIDTH: usize = 80;
 /// The request rate below which too few requests are sampled for current path shares.
 const MIN_RATE_FOR_PATH_SHARES: f64 = 100.0;
 
-pub(super) fn format_status(status: &ClusterStatus) -> String {
+pub fn format_status(status: &ClusterStatus) -> String {
     let now = jiff::Timestamp::now().as_millisecond();
     let row = |member: &MemberStatus| {
         let tree = member.tree_bytes.map(|used| match member.tree_limit_bytes {
@@ -82,7 +82,7 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
             .id
             .map_or("Server".to_owned(), |id| format!("Member {id}"));
         for problem in &member.problems {
-            text += &format!("{name}: {}\n", escape_for_display(problem));
+            text += &format!("{name}: {}\n", escape_for_display(&problem.to_string()));
         }
     }
     if let Some(steps) = super::lost_files::describe_rescue(status) {

@@ -184,13 +184,15 @@ impl Target {
         timeout(time_limit, request).await.ok()?
     }
 
-    /// Returns the target for another member of the same ensemble.
-    pub(super) fn for_peer(&self, endpoint: Endpoint) -> Self {
-        let mut peer = self.clone();
-        peer.endpoint = endpoint;
-        peer.credentials.token = None;
-        peer.is_port_explicit = false;
-        peer
+    /// Returns the target for a member of the same ensemble. The token is sent only to its own server.
+    pub(super) fn for_server(&self, endpoint: &Endpoint) -> Self {
+        let mut target = self.clone();
+        if *endpoint != self.endpoint {
+            target.endpoint = endpoint.clone();
+            target.credentials.token = None;
+            target.is_port_explicit = false;
+        }
+        target
     }
 
     /// Fails if the member runs Apache ZooKeeper, which would log a control connection as an

@@ -12,6 +12,7 @@ pub mod four_letter_word;
 pub mod init_supervisor;
 pub mod layout;
 pub mod log_content;
+pub mod membership;
 pub mod memory_budget;
 pub mod output;
 pub mod progress;
@@ -20,7 +21,6 @@ pub mod server_config;
 pub mod server_log;
 pub mod session;
 pub mod srvr;
-pub mod survey;
 pub mod target;
 #[cfg(test)]
 mod testing;

@@ -17,6 +17,7 @@ mod settings;
 mod state;
 mod transport;
 
+use ox_admin::cluster::ClusterStatus;
 use ox_proto::EnsembleConfig;
 
 use crate::finding::Finding;
@@ -31,12 +32,14 @@ pub(crate) use transport::{LargeZnode, Network};
 
 /// Checks the ensemble that `servers` belong to. The membership is read from any server that
 /// reveals it, falling back to `configured_members`, the `server.N` entries of a `zoo.cfg`.
+///
+/// Returns the statuses whose problems remain to be reported.
 pub(crate) fn check_ensemble(
     servers: &[NamedServer],
     configured_members: Option<&EnsembleConfig>,
     network: &dyn Network,
     report: &mut DiagnosticReport,
-) {
+) -> Vec<ClusterStatus> {
     let mut ensemble = DiscoveredEnsemble::discover(servers, configured_members, network);
     // The files of a stopped ensemble can be in order. A hung server still accepts connections.
     let is_stopped =
@@ -47,22 +50,21 @@ pub(crate) fn check_ensemble(
         .iter()
         .any(member::QueriedMember::is_running)
         && is_before_start
-        && !ensemble.has_unqueried_running_member(network)
+        && !ensemble.has_unqueried_running_member()
     {
         let tried = Vec::from_iter(ensemble.members.iter().map(|member| member.at.to_string()));
         report.notes.push(format!(
             "only the files were checked, because no server responded at {}",
             tried.join(", ")
         ));
-        return;
+        return Vec::new();
     }
     let mut members = ensemble.members.iter();
     report.has_ensemble |=
         ensemble.config.is_some() || members.any(member::QueriedMember::has_leader);
     let earlier_findings = report.findings.len();
-    quorum::check_quorum(&ensemble, network, report);
+    quorum::check_quorum(&ensemble, report);
     state::check_recovery_states(&ensemble.members, ensemble.leader(), report);
-    state::check_clocks(&ensemble, report);
     consistency::check_member_consistency(&ensemble, report);
     network::check_network(&ensemble, network, report);
     check_metrics(&mut ensemble, servers, network, report);
@@ -76,7 +78,9 @@ pub(crate) fn check_ensemble(
         // The state of the other members must not keep this one from starting.
         let findings = report.findings.drain(earlier_findings..);
         report.notes.extend(findings.map(Finding::into_note));
+        return Vec::new();
     }
+    ensemble.into_statuses()
 }
 
 /// Checks the whitelisted metrics, and then adds the members' privileged reports to `ensemble`.

@@ -194,6 +194,11 @@ fn describe_cause(cause: Cause) -> (&'static str, &'static str, &'static str) {
             "While this member leads, znodes get wrong times, so applications and TTL expiry misjudge their age.",
             "clock",
         ),
+        Cause::MemoryAlarm => (
+            "memory alarm",
+            "While this member leads, writes that grow the tree fail with error -8 (`BadArguments`).",
+            "other",
+        ),
         Cause::OversizedRequest => (
             "request too large",
             "The server closed the connection and stored nothing, so the client gets `ConnectionLoss`.",

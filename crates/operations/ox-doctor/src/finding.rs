@@ -24,6 +24,7 @@ pub(crate) enum Cause {
     FailedHandshake,
     FormerMember,
     InvalidCertificate,
+    MemoryAlarm,
     OversizedRequest,
     OversizedResponse,
     RunningWithoutFiles,

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use ox_server::health::Problem;
+
 macro_rules! ids {
     ($($name:ident = $text:literal)*) => {
         /// The ID of a fault, such as `LOG-2`.
@@ -64,6 +66,12 @@ ids! {
     Expose1 = "EXPOSE-1"
     Purge1 = "PURGE-1"
     Dir4 = "DIR-4"
+}
+
+impl Id {
+    pub(crate) fn of_problem(problem: &Problem) -> Option<Self> {
+        problem.fault_id()?.parse().ok()
+    }
 }
 
 impl fmt::Display for Id {

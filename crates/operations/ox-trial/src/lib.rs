@@ -8,6 +8,7 @@ mod run;
 mod scrape;
 mod shadow;
 mod stop;
+mod transport;
 
 use std::process::ExitCode;
 

@@ -1,26 +1,22 @@
 //! Asks each member for its version and role and, if it runs Oxkeeper, for what it has served.
-//!
-//! Invariant: no session is opened, so the trial adds nothing to the traffic that it reports.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
-use ox_command::four_letter_word::{query, query_srvr};
-use ox_command::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
-use ox_command::survey::{
-    MemberReport, MemberState, UnknownReason, client_address, locate_members, probe_port,
-    survey_members,
+use ox_admin::cluster::{AdminToken, MemberStatus, Role};
+use ox_cluster::survey::{
+    Answer, Contact, DownReason, MemberState, Origin, Survey, Transport as _, UnknownReason,
 };
-use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId};
+use ox_command::srvr::is_oxkeeper_version;
+use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use ox_server::health::Problem;
 use ox_tls::TlsClient;
+
+use crate::transport::SessionlessTransport;
 
 /// The time allowed for an election, during which healthy members do not serve.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The time limit for all addresses of one election port.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A kind of traffic, and the `mntr` keys that add up to it.
 pub(super) struct Counter {
@@ -78,8 +74,7 @@ pub(super) struct Member {
     pub(super) state: MemberState,
     /// The role, or else why there is none.
     pub(super) status: String,
-    /// The response to `srvr`, if the member is serving.
-    srvr: SrvrResponse,
+    reported: MemberStatus,
     /// The numbers in an Oxkeeper member's `mntr`, now and at the start of the trial.
     metrics: BTreeMap<String, u64>,
     initial_metrics: BTreeMap<String, u64>,
@@ -95,12 +90,15 @@ impl Member {
     }
 
     pub(super) fn is_leader(&self) -> bool {
-        self.srvr.mode == Some(Mode::Leader)
+        self.reported.role == Some(Role::Leader)
     }
 
     pub(super) fn clients(&self) -> Option<u64> {
-        // The count includes the connection that asks for it.
-        self.srvr.connections.map(|count| count.saturating_sub(1))
+        self.reported.connections.filter(|_| self.is_serving())
+    }
+
+    pub(super) fn problems(&self) -> &[Problem] {
+        &self.reported.problems
     }
 
     /// Returns the product and its version.
@@ -140,65 +138,40 @@ impl Member {
     }
 
     fn version(&self) -> Option<&str> {
-        self.srvr.version.as_deref()
+        self.reported
+            .version
+            .as_deref()
+            .filter(|_| self.is_serving())
     }
 }
 
-/// What a member's client port has revealed.
-enum Answer {
-    Serving(SrvrResponse),
-    NoLeader,
-    TimedOut,
-    /// The reason why the member could not be asked.
-    Missing(String),
-}
-
-impl Answer {
-    fn ask(address: Option<&Endpoint>, tls: Option<&TlsClient>) -> Self {
-        let reason = match address.map(|address| query_srvr(address, tls)) {
-            None => "its server line has no client port".to_owned(),
-            Some(Ok(srvr)) if srvr.is_standalone() => {
-                "a standalone server answers on its client port".to_owned()
-            }
-            Some(Ok(srvr)) if srvr.is_leaderless() => return Self::NoLeader,
-            Some(Ok(srvr)) if srvr.version.is_some() && srvr.is_writable() => {
-                return Self::Serving(srvr);
-            }
-            Some(Ok(_)) => "its client port does not answer srvr".to_owned(),
-            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => return Self::TimedOut,
-            Some(Err(error)) => format!("its client port cannot be used: {error}"),
-        };
-        Self::Missing(reason)
-    }
-
-    fn to_report(&self) -> MemberReport {
-        match self {
-            Self::Serving(_) => MemberReport::HasLeader,
-            Self::NoLeader => MemberReport::NoLeader,
-            Self::TimedOut => MemberReport::TimedOut,
-            Self::Missing(_) => MemberReport::Missing,
+/// Returns the role of a member, or else why it has none.
+fn describe_state(survey: &Survey, id: ServerId, reported: &MemberStatus) -> String {
+    let unasked = match survey.contact(id).map(|contact| &contact.answer) {
+        None => "its server line has no client port".to_owned(),
+        Some(Answer::Failed(error)) => format!("its client port cannot be used: {error}"),
+        Some(_) => "its client port does not answer for this member".to_owned(),
+    };
+    match (&survey.states[&id], reported.role) {
+        (MemberState::Serving, Some(role)) if reported.version.is_some() => role.to_string(),
+        (MemberState::Down(DownReason::NoLeader), _) => {
+            "it is running, but is not part of a quorum".to_owned()
         }
-    }
-
-    fn describe(&self, state: &MemberState, line: &EnsembleMember) -> String {
-        let is_wildcard = line
-            .addresses
-            .iter()
-            .all(|address| address.election_endpoint().is_wildcard());
-        match (self, state) {
-            (Self::Serving(srvr), _) => srvr.mode.map(Mode::as_str).unwrap_or_default().to_owned(),
-            (Self::NoLeader, _) => "it is running, but is not part of a quorum".to_owned(),
-            (Self::TimedOut, _) => "its client port timed out".to_owned(),
-            (_, MemberState::Down(_)) => "its election port refuses connections".to_owned(),
-            (Self::Missing(reason), MemberState::Unknown(UnknownReason::Unreachable(error))) => {
-                if is_wildcard {
-                    format!("its address is a wildcard, and {reason}")
-                } else {
-                    format!("its election port is unreachable: {error}")
-                }
-            }
-            (Self::Missing(reason), _) => reason.clone(),
+        (MemberState::Down(DownReason::Stopped), _) => {
+            "its election port refuses connections".to_owned()
         }
+        (MemberState::Unknown(UnknownReason::ClientPortTimedOut), _) => {
+            "its client port timed out".to_owned()
+        }
+        (MemberState::Unknown(UnknownReason::Unreachable(_)), _)
+            if Endpoint::new(&reported.host, 0).is_wildcard() =>
+        {
+            format!("its address is a wildcard, and {unasked}")
+        }
+        (MemberState::Unknown(UnknownReason::Unreachable(error)), _) => {
+            format!("its election port is unreachable: {error}")
+        }
+        _ => unasked,
     }
 }
 
@@ -208,86 +181,56 @@ pub(super) struct Ensemble {
     config: EnsembleConfig,
     /// The member on this host, if there is one.
     target_id: Option<ServerId>,
-    addresses: BTreeMap<ServerId, Option<Endpoint>>,
-    tls: Option<TlsClient>,
+    transport: SessionlessTransport,
 }
 
 impl Ensemble {
-    /// Locates the members. `tls` applies to the port of `target`, which is also assumed for the members
-    /// without a client port in their line.
+    /// `tls` applies to the port of `target`, which is also assumed for the members without a client port
+    /// in their line. `token` is that of the member `target_id`.
     pub(super) fn new(
         config: &EnsembleConfig,
         target_id: Option<ServerId>,
         target: Option<Endpoint>,
         tls: Option<TlsClient>,
+        token: Option<AdminToken>,
     ) -> Self {
-        let mut listed = Vec::new();
-        for line in config.members.values() {
-            let host = line.addresses.first().map_or("", |address| &address.host);
-            listed.push((host, client_address(line, None)));
-        }
-        let located = locate_members(&listed, target.as_ref().map(|target| target.port));
-        let mut addresses: BTreeMap<_, _> = config.members.keys().copied().zip(located).collect();
-        if let (Some(id), Some(target)) = (target_id, target) {
-            addresses
-                .entry(id)
-                .and_modify(|address| *address = Some(target));
-        }
         Self {
             config: config.clone(),
             target_id,
-            addresses,
-            tls,
+            transport: SessionlessTransport::new(config, target, target_id.is_some(), tls, token),
         }
-    }
-
-    fn tls_for(&self, id: ServerId) -> Option<&TlsClient> {
-        let uses_target_port =
-            Some(id) == self.target_id || self.config.members[&id].client.is_none();
-        self.tls.as_ref().filter(|_| uses_target_port)
     }
 
     /// Queries the members' states, and waits for an election to end.
     pub(super) fn query_states(&self) -> Vec<Member> {
         let deadline = Instant::now() + ELECTION_TIMEOUT;
-        let mut answers = BTreeMap::new();
-        for (&id, address) in &self.addresses {
-            let answer = loop {
-                match Answer::ask(address.as_ref(), self.tls_for(id)) {
-                    Answer::NoLeader if Instant::now() < deadline => {
-                        std::thread::sleep(ELECTION_POLL_INTERVAL)
-                    }
-                    answer => break answer,
-                }
-            };
-            answers.insert(id, answer);
-        }
-        let reports = answers.iter().map(|(&id, answer)| (id, answer.to_report()));
-        let states = survey_members(&self.config, reports, |port| self.probe(port));
-        let to_member = |(id, state)| Member {
-            id,
-            is_voter: self.config.voters().any(|voter| voter == id),
-            address: self.addresses[&id].clone(),
-            status: answers[&id].describe(&state, &self.config.members[&id]),
-            state,
-            srvr: match &answers[&id] {
-                Answer::Serving(srvr) => srvr.clone(),
-                _ => SrvrResponse::default(),
-            },
-            metrics: BTreeMap::new(),
-            initial_metrics: BTreeMap::new(),
+        let survey = loop {
+            let named = self.transport.target().cloned();
+            let named = named.map(|at| Contact::new(at, self.target_id, Origin::Argument));
+            let survey = Survey::run(Vec::from_iter(named), Some(&self.config), &self.transport);
+            let is_electing = survey
+                .states
+                .values()
+                .any(|state| *state == MemberState::Down(DownReason::NoLeader));
+            if !is_electing || Instant::now() >= deadline {
+                break survey;
+            }
+            std::thread::sleep(ELECTION_POLL_INTERVAL);
         };
-        states.into_iter().map(to_member).collect()
-    }
-
-    /// Connects to an election port. A refusal counts only on a member's host, because a firewall may
-    /// refuse any other, and not for a wildcard, which leads to this host whoever it belongs to.
-    fn probe(&self, port: &Endpoint) -> io::Result<()> {
-        let connected = probe_port(port, CONNECT_TIMEOUT);
-        if self.target_id.is_none() || port.is_wildcard() {
-            return connected.map_err(io::Error::other);
-        }
-        connected
+        let to_member = |(&id, state): (&ServerId, &MemberState)| {
+            let reported = survey.member(id)?;
+            Some(Member {
+                id,
+                is_voter: reported.voter,
+                address: survey.contact(id).map(|contact| contact.at.clone()),
+                status: describe_state(&survey, id, reported),
+                state: state.clone(),
+                reported: reported.clone(),
+                metrics: BTreeMap::new(),
+                initial_metrics: BTreeMap::new(),
+            })
+        };
+        Vec::from_iter(survey.states.iter().filter_map(to_member))
     }
 
     /// Queries the members' states and traffic. `earlier` is the result from the start of the trial,
@@ -296,7 +239,10 @@ impl Ensemble {
         let mut members = self.query_states();
         for member in &mut members {
             if let Some(address) = member.address.as_ref().filter(|_| member.runs_oxkeeper()) {
-                let mntr = query(address, "mntr", self.tls_for(member.id)).unwrap_or_default();
+                let mntr = self
+                    .transport
+                    .send_four_letter_word(address, "mntr")
+                    .unwrap_or_default();
                 member.metrics = mntr.lines().filter_map(parse_metric).collect();
             }
             if let Some(earlier) = earlier.iter().find(|earlier| earlier.id == member.id) {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::process::ExitCode;
 
-use ox_command::survey::describe_missing_client_ports;
+use ox_command::membership::describe_missing_client_ports;
 use ox_command::text::{escape_for_display, format_count};
 use ox_config::{Config, Launch};
 use ox_doctor::Severity;

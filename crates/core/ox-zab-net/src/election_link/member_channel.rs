@@ -21,6 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::SharedElectionState;
 use super::control::{self, Header, MemberCallError, Operation};
+use super::support::Implementation;
 
 /// The maximum number of outgoing calls in progress. Further calls wait.
 const MAX_OUTGOING_CALLS: usize = 32;
@@ -141,6 +142,11 @@ impl MemberChannel {
         };
         let call = tokio::time::timeout(timeout, call);
         match mesh.stop.run_until_cancelled(call).await {
+            Some(Ok(Err(MemberCallError::Unsupported)))
+                if mesh.support.implementation(to) == Some(Implementation::Oxkeeper) =>
+            {
+                Err(io::Error::other("the member has closed the connection").into())
+            }
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => Err(MemberCallError::TimedOut),
             None => Err(MemberCallError::NotRunning),

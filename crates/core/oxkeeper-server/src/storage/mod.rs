@@ -42,7 +42,7 @@ pub struct ServerStorage {
     /// Notified to run autopurge before its interval has passed.
     purge_requested: Notify,
     /// Whether the file monitor has last found a `version-2` directory missing or not writable.
-    has_unwritable_dir: AtomicBool,
+    pub(crate) has_unwritable_dir: AtomicBool,
 }
 
 impl ServerStorage {

@@ -102,6 +102,7 @@ mod tests {
         Volume {
             free: free_mib * MIB,
             size: 8192 * MIB,
+            lacks_inodes: false,
         }
     }
 

@@ -25,8 +25,6 @@ pub struct MemberDiagnostics {
     pub jute_max_buffer: Option<usize>,
     /// The members that the server read at startup, unless reconfiguration can change them.
     pub static_members: Option<String>,
-    /// The last zxid from its ensemble, if the server is a former member that runs standalone.
-    pub last_replicated_zxid: Option<i64>,
 }
 
 impl ClusterService {
@@ -66,7 +64,6 @@ impl ClusterService {
             responses,
             jute_max_buffer: Some(context.config.limits.jute_max_buffer),
             static_members: fixed.map(|ensemble| ensemble.members.to_string()),
-            last_replicated_zxid: context.status.last_replicated_zxid().map(|zxid| zxid.0),
         }
     }
 }

@@ -6,22 +6,24 @@
 /// A member's recent tree digests, each with its zxid, oldest first.
 pub type DigestSamples = Vec<(i64, i64)>;
 
+/// Returns the latest zxid for which both members have a digest, and whether those are equal.
+pub fn compare_latest_digests(own: &[(i64, i64)], other: &[(i64, i64)]) -> Option<(i64, bool)> {
+    own.iter().rev().find_map(|(zxid, digest)| {
+        let index = other.binary_search_by_key(zxid, |(zxid, _)| *zxid).ok()?;
+        Some((*zxid, other[index].1 == *digest))
+    })
+}
+
 /// Compares each pair of members at their latest common zxid. A member disagrees if it differs from
 /// more members than it matches. The result is `None` for a member that cannot be compared.
 pub fn compare_digests(members: &[DigestSamples]) -> Vec<Option<bool>> {
-    let matches = |own: &DigestSamples, other: &DigestSamples| {
-        own.iter().rev().find_map(|(zxid, digest)| {
-            let index = other.binary_search_by_key(zxid, |(zxid, _)| *zxid).ok()?;
-            Some(other[index].1 == *digest)
-        })
-    };
-    let assess = |(index, own)| {
+    let assess = |(index, own): (usize, &DigestSamples)| {
         let others = members
             .iter()
             .enumerate()
             .filter(|(other, _)| *other != index);
         let results: Vec<bool> = others
-            .filter_map(|(_, other)| matches(own, other))
+            .filter_map(|(_, other)| Some(compare_latest_digests(own, other)?.1))
             .collect();
         let matching = results.iter().filter(|is_match| **is_match).count();
         (!results.is_empty()).then_some(2 * matching >= results.len())

@@ -5,14 +5,12 @@
 //! files alarm is shown without the file's name, because the token may be among the lost files.
 
 use ox_proto::{Acl, Id, path};
+use ox_server::health::Problem;
 use ox_server::service::ServerContext;
 use serde::{Deserialize, Serialize};
 
 use super::MemberStatus;
 use crate::caller::is_superuser;
-
-/// Replaces hidden problems, so that a health check without credentials still fails.
-const HIDDEN_PROBLEM: &str = "needs attention; the details require the token or a superuser";
 
 /// Replaces the path of a lost file.
 const HIDDEN_FILE: &str = "a file that a restart needs is missing or damaged";
@@ -46,8 +44,7 @@ impl HiddenFields {
     /// Removes the hidden parts from the status that a member has reported.
     pub(super) fn redact(self, mut member: MemberStatus) -> MemberStatus {
         let hides_divergence = self.digest && member.digest_agrees.take() == Some(false);
-        let has_files_alarm = member.clear_files_alarm();
-        let hides_problems = self.metrics && !member.problems.is_empty();
+        let reported = std::mem::take(&mut member.problems);
         if self.metrics {
             // A field that is not listed here is hidden.
             member = MemberStatus {
@@ -64,15 +61,23 @@ impl HiddenFields {
                 digest_agrees: member.digest_agrees,
                 connections: member.connections,
                 clock_offset_ms: member.clock_offset_ms,
-                exits_at_election: member.exits_at_election,
                 ..MemberStatus::default()
             };
         }
-        if has_files_alarm {
-            member.add_files_alarm(HIDDEN_FILE);
+        for problem in reported {
+            member.add_problem(match problem {
+                Problem::LostFile { .. } => Problem::LostFile {
+                    fault: HIDDEN_FILE.to_owned(),
+                },
+                Problem::UnwritableDirectory => problem,
+                // A health check without credentials must still fail.
+                _ if self.metrics => Problem::Hidden,
+                Problem::Restart { .. } => Problem::Restart { cause: None },
+                _ => problem,
+            });
         }
-        if hides_divergence || hides_problems {
-            member.problems.push(HIDDEN_PROBLEM.to_owned());
+        if hides_divergence {
+            member.add_problem(Problem::Hidden);
         }
         member
     }
@@ -99,27 +104,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_alarm_is_shown_without_the_path() {
+    fn alarms_are_shown_without_paths() {
         for metrics in [true, false] {
             let hidden = HiddenFields {
                 metrics,
                 digest: true,
             };
-            let mut member = MemberStatus::default();
-            member.alarms.push("disk".to_owned());
-            member.problems.push("disk alarm".to_owned());
-            member.add_files_alarm("/data/version-2/log.1 is missing");
-            let member = hidden.redact(member);
+            let path = "/data/version-2/log.1".to_owned();
+            let member = hidden.redact(MemberStatus {
+                problems: vec![
+                    Problem::LostFile {
+                        fault: path.clone(),
+                    },
+                    Problem::Restart { cause: Some(path) },
+                    Problem::ResidentMemory,
+                ],
+                ..MemberStatus::default()
+            });
+            let alarms = Vec::from_iter(member.problems.iter().filter_map(Problem::alarm));
             let shown = if metrics {
                 &["files"][..]
             } else {
-                &["disk", "files"]
+                &["files", "restart", "memory"]
             };
-            assert_eq!(member.alarms, shown);
-            assert_eq!(member.problems.last().unwrap() == HIDDEN_PROBLEM, metrics);
+            assert_eq!(alarms, shown);
+            assert_eq!(member.problems.contains(&Problem::Hidden), metrics);
             let json = serde_json::to_string(&member).unwrap();
             assert!(!json.contains("/data"), "{json}");
-            assert_eq!(json.contains("disk alarm"), !metrics);
         }
     }
 
@@ -129,7 +140,7 @@ mod tests {
             metrics: false,
             digest: true,
         };
-        for (agrees, problems) in [(true, &[][..]), (false, &[HIDDEN_PROBLEM])] {
+        for (agrees, problems) in [(true, &[][..]), (false, &[Problem::Hidden])] {
             let member = hidden.redact(MemberStatus {
                 digest_agrees: Some(agrees),
                 ..MemberStatus::default()

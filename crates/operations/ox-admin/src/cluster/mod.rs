@@ -14,7 +14,6 @@ mod digests;
 pub(crate) mod disclosure;
 mod event_collection;
 mod events;
-mod fsync;
 pub(crate) mod locks;
 mod member;
 mod path_users;
@@ -23,6 +22,7 @@ mod session_activity;
 mod session_users;
 pub(crate) mod sessions;
 mod status;
+mod status_json;
 mod token;
 mod top;
 pub(crate) mod watches;
@@ -38,14 +38,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use denials::DenialLimiter;
-use fsync::FsyncSampler;
 use report::MemberReports;
 
 pub use backup::ImageState;
 pub use client::{CallError, Credentials, ImageReceiver, Response, send_command};
 pub use control::{Command, KilledSession, NewLeader};
 pub use diagnostics::MemberDiagnostics;
-pub use digests::{DigestSamples, compare_digests};
+pub use digests::{DigestSamples, compare_digests, compare_latest_digests};
 pub use events::{
     Election, ElectionCause, EventQuery, ExplainedCause, RecordSummary, Repetitions, SessionCause,
     SessionDiagnosis, Timeline, TimelineEntry,
@@ -67,8 +66,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// must not exhaust the local ports.
 const QUERY_SPACING: Duration = Duration::from_millis(50);
 
-/// The interval of the periodic work: sampling fsync latency, recording counted denials and
-/// checking the token file.
+/// The interval of the periodic work: recording counted denials and checking the token file.
 const TICK: Duration = Duration::from_secs(5);
 
 /// Executes cluster commands on one server.
@@ -80,7 +78,6 @@ pub(crate) struct ClusterService {
     console_port: Option<u16>,
     token: AdminToken,
     denials: DenialLimiter,
-    fsyncs: FsyncSampler,
     /// Held while the tree is being sent, which can take much memory.
     backup_lock: Mutex<()>,
     /// The earliest time of the next query to all members.
@@ -133,7 +130,6 @@ impl ClusterService {
             console_port,
             token: token_file.token().clone(),
             denials: DenialLimiter::default(),
-            fsyncs: FsyncSampler::default(),
             backup_lock: Mutex::default(),
             next_query: Mutex::new(Instant::now()),
             latest_reports: Mutex::default(),
@@ -158,7 +154,6 @@ impl ClusterService {
             let mut ticks = interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-                running.fsyncs.record(running.fsync_totals());
                 running.record_denial(running.denials.on_tick());
                 token_file.ensure_written().await;
             }

@@ -3,34 +3,35 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
-use ox_metrics::resources::Alarm;
 use ox_metrics::{REPORTED_VERSION, process};
 use ox_proto::ServerId;
 use ox_replica::ServerMode;
-use ox_server::events::slow_disk_threshold;
+use ox_server::health::{Problem, ServerHealth};
 use ox_server::service::{MemberCallError, ServerStatus, wall_ms};
-use ox_store::{FORMER_MEMBER_ADVICE, describe_former_member};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::digests::{DigestSamples, compare_digests};
 use super::disclosure::HiddenFields;
 use super::events::{MemberRecord, find_last_election, read_own_elections};
-use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
 use super::status::DataStatus;
+use super::status_json::serialize_for_member;
 use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
 use crate::address::{console_url, is_wildcard, reachable_address};
 
 /// The number of sampled digests in a report. They cover 128 transactions each.
 const MAX_REPORTED_DIGESTS: usize = 80;
 
+/// The clock offset above which a member is degraded.
+const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
+
 /// A member's status, and what it knows about the others.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MemberReport {
+    #[serde(serialize_with = "serialize_for_member")]
     status: MemberStatus,
     leader: Option<i64>,
     /// The synchronized learners of this member, each with its lag if that is known.
@@ -97,15 +98,17 @@ impl ClusterService {
                 (Err(_), Some((id, config))) => MemberStatus::from_config(ServerId(id), config),
                 (Err(_), None) => MemberStatus::default(),
             };
+            let unreachable = |error: &MemberCallError| Problem::Unreachable {
+                from: self.own_id().unwrap_or_default(),
+                error: error.to_string(),
+            };
             match result {
                 Ok(_) => {}
                 Err(MemberError::Call(
                     error @ (MemberCallError::Unreachable(_) | MemberCallError::TimedOut),
                 )) => {
                     member.health = Health::Unavailable;
-                    let own = self.own_id().unwrap_or_default();
-                    let problem = format!("unreachable from member {own}: {error}");
-                    member.problems.push(problem);
+                    member.problems.push(unreachable(error));
                 }
                 Err(error) => {
                     member.role = match learner {
@@ -114,31 +117,39 @@ impl ClusterService {
                         Some(_) => Some(Role::Observer),
                         None => None,
                     };
-                    match member.role {
-                        Some(_) => member.source = Source::Peers,
-                        None if member.voter && reports().any(MemberReport::is_leader) => {
-                            member.health = Health::Unavailable;
-                            member.problems.push("not connected to the leader".into());
+                    if member.role.is_some() {
+                        member.source = Source::Peers;
+                    }
+                    match (error, member.role) {
+                        // The member has failed to connect back, as it would at the next election.
+                        (MemberError::Call(error @ MemberCallError::Refused(_)), Some(_)) => {
+                            member.problems.push(unreachable(error));
                         }
-                        None => member.problems.push(format!("no status: {error}")),
+                        (_, Some(_)) => {}
+                        (_, None) if member.voter && reports().any(MemberReport::is_leader) => {
+                            member.health = Health::Unavailable;
+                            member.problems.push(Problem::NotConnectedToLeader);
+                        }
+                        (_, None) => member.problems.push(Problem::NoStatus {
+                            reason: format!("no status: {error}"),
+                        }),
                     }
                 }
             }
             member.lag = learner.copied().flatten().or(member.lag);
             member.digest_agrees = digest_agrees;
-            member.disclose_restart_problem(hidden.is_none());
             if let Some(host) = id.and_then(|id| reports().find_map(|it| it.hosts.get(&id))) {
                 member.replace_wildcard_host(host);
             }
             if let (Some(hidden), Ok(report)) = (hidden, result) {
                 let hidden = hidden.union(report.hidden);
-                redacted |= hidden != HiddenFields::default() || member.lost_file.is_some();
+                redacted |= hidden != HiddenFields::default() || member.lost_file().is_some();
                 member = hidden.redact(member);
             }
-            if let Some(clock) = member.describe_wrong_clock() {
-                member
-                    .problems
-                    .push(format!("{clock}; see 'oxkeeper doctor explain ENV-1'"));
+            if let Some(offset_ms) = member.clock_offset_ms
+                && offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS
+            {
+                member.problems.push(Problem::WrongClock { offset_ms });
             }
             for leader in reports() {
                 let is_hidden = hidden.is_some_and(|own| own.union(leader.hidden).metrics);
@@ -204,29 +215,21 @@ impl ClusterService {
         status.connections = Some(sessions.count() as u64);
         status.memory_bytes = process::memory_used();
         self.report_addresses(&mut status);
-        self.report_files(&mut status);
-        self.report_resources(&mut status);
-        let (state, reason) = (server.data.state, server.data.reason);
-        if matches!(state, "recovering" | "fenced") {
-            status.add_data_fault(state, reason);
-        }
+        let health = ServerHealth::assess(context, &server, &self.tls_stores).await;
+        status.problems = health.problems;
+        status.notes = health.notes;
+        status.tree_bytes = Some(health.resources.memory_used);
+        status.tree_limit_bytes = health.resources.memory_limit;
+        status.disk_free_bytes = health.resources.disk_free;
+        status.fsync_ms = health
+            .sync_latency
+            .map(|latency| latency.as_micros() as f64 / 1000.0);
+        status.certificate_expires_at_ms = health.certificate_expires_at_ms;
         status.data_state = server.serving_mode().is_none().then(|| DataStatus {
-            state: state.to_owned(),
-            reason: reason.to_owned(),
+            state: server.data.state.to_owned(),
+            reason: server.data.reason.to_owned(),
             cluster_id: server.data.cluster.to_string(),
         });
-        if status.voter && self.is_uninitialized(&server).await {
-            status.mark_as_uninitialized();
-        }
-        status.election_wait = server.voter_wait.as_ref().map(ToString::to_string);
-        status.problems.extend(status.election_wait.clone());
-        if let Some(zxid) = context.status.last_replicated_zxid() {
-            let what = describe_former_member(zxid);
-            status
-                .problems
-                .push(format!("{what}. {FORMER_MEMBER_ADVICE}"));
-        }
-        self.report_certificates(&mut status);
 
         let peers: BTreeMap<_, _> = context.metrics.peers.all_entries().into_iter().collect();
         let is_leader = server.mode == Some(ServerMode::Leader);
@@ -254,21 +257,6 @@ impl ClusterService {
                 Vec::new()
             },
         }
-    }
-
-    /// Returns whether this member has no vote because it is empty and `db.autocreate` is false.
-    async fn is_uninitialized(&self, server: &ServerStatus) -> bool {
-        let ensemble = self.context.config.ensemble.as_ref();
-        if server.has_leader()
-            || server.data.state != "empty"
-            || ensemble.is_none_or(|ensemble| ensemble.settings.create_database)
-        {
-            return false;
-        }
-        // A member that found an `initialize` file has written a snapshot of its empty tree.
-        let dirs = self.context.storage.dirs.clone();
-        let listed = tokio::task::spawn_blocking(move || ox_txnlog::list_snapshots(&dirs)).await;
-        matches!(listed, Ok(Ok(snapshots)) if snapshots.is_empty())
     }
 
     /// Returns the recent digests, and the current one, which allows idle members to be compared.
@@ -299,84 +287,6 @@ impl ClusterService {
         status.console_url = admin
             .zip(self.console_port)
             .map(|(settings, port)| console_url(settings, port, &status.host));
-    }
-
-    fn report_resources(&self, status: &mut MemberStatus) {
-        let resources = self.context.resource_status();
-        status.tree_bytes = Some(resources.memory_used);
-        status.tree_limit_bytes = resources.memory_limit;
-        status.disk_free_bytes = resources.disk_free;
-        self.report_disk(status, resources.sync_in_progress);
-        let is_process_full = self.context.metrics.has_resident_memory_alarm();
-        for alarm in Alarm::ALL {
-            let detail = match alarm {
-                Alarm::Memory if is_process_full => {
-                    "resident memory is close to the limit of the host or cgroup".to_owned()
-                }
-                _ if !resources.is_active(alarm) => continue,
-                Alarm::Memory => format!(
-                    "the tree uses {} MiB and has reached its limit",
-                    resources.memory_used >> 20
-                ),
-                Alarm::Disk => format!("{} MiB are free", resources.disk_free.unwrap_or(0) >> 20),
-            };
-            let (name, id) = (alarm.name(), alarm.fault_id());
-            status.alarms.push(name.to_owned());
-            status.problems.push(format!(
-                "{name} alarm: {detail}; see 'oxkeeper doctor explain {id}'"
-            ));
-        }
-    }
-
-    fn report_files(&self, status: &mut MemberStatus) {
-        status.exits_at_election = status.id.is_some() && self.context.storage.has_unwritable_dir();
-        if let Some(fault) = self.context.storage.dirs.inventory().alarm() {
-            status.add_files_alarm(&fault.to_string());
-        }
-        if let Some(problem) = self.context.restart_alarm.problem() {
-            status.add_restart_alarm(problem);
-        }
-    }
-
-    fn report_disk(&self, status: &mut MemberStatus, running_sync: Option<Duration>) {
-        let threshold = slow_disk_threshold(&self.context.config);
-        // A sync that hangs has not recorded its latency yet.
-        let overdue = running_sync.filter(|age| *age > threshold);
-        let Some(latency) = self.fsyncs.recent_latency(self.fsync_totals()).max(overdue) else {
-            return;
-        };
-        let millis = latency.as_micros() as f64 / 1000.0;
-        status.fsync_ms = Some(millis);
-        if latency > threshold {
-            let problem = format!("slow disk: fsync takes {millis:.0} ms");
-            status.problems.push(problem);
-        }
-    }
-
-    fn report_certificates(&self, status: &mut MemberStatus) {
-        let mut own = Vec::new();
-        for (store, context) in &self.tls_stores {
-            let certificates = context.certificates().own.into_iter();
-            own.extend(certificates.map(|certificate| (store, certificate)));
-        }
-        own.sort_by_key(|(_, certificate)| certificate.until);
-        status.certificate_expires_at_ms = own.first().map(|(_, first)| first.until);
-        for (store, certificate) in own {
-            if let Some(state) = certificate.describe_expiry(wall_ms()) {
-                let subject = certificate.subject;
-                status.certificate_problem = Some(format!("the certificate {subject} {state}"));
-                let problem = format!("the TLS certificate for {store} {state}");
-                return status.problems.push(problem);
-            }
-        }
-    }
-
-    pub(super) fn fsync_totals(&self) -> FsyncTotals {
-        let syncs = self.context.metrics.log_sync.summary();
-        FsyncTotals {
-            count: syncs.count(),
-            micros: syncs.sum(),
-        }
     }
 }
 

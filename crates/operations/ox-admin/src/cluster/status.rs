@@ -1,9 +1,10 @@
 //! The status of an ensemble, and the assessment of its health.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId, Zxid};
+use ox_server::health::{Effect, Problem};
+use ox_zab::failures_tolerated;
 use serde::{Deserialize, Serialize};
 
 use super::Election;
@@ -11,24 +12,6 @@ use crate::address::{is_wildcard, reachable_address};
 
 /// The lag, in transactions, above which a member is degraded.
 const MAX_HEALTHY_LAG: i64 = 10_000;
-
-/// The clock offset above which a member is degraded.
-const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
-
-/// The problem of an empty voter that may not start a new ensemble.
-const UNINITIALIZED: &str = "has no data, and cannot vote because db.autocreate is false. \
-    Check its volume. Only for a new ensemble, create the file \"initialize\" in dataDir and restart";
-
-/// The name of the alarm that a server raises if a file that a restart needs is lost.
-const FILES_ALARM: &str = "files";
-
-/// The name of the alarm that a server raises if its next start would fail.
-const RESTART_ALARM: &str = "restart";
-
-/// The problem of that alarm for a caller who may not learn file names. Members send only this text as a
-/// problem, because release 0.7 passes problems on to such callers.
-const HIDDEN_RESTART_PROBLEM: &str = "restart alarm: the next start would fail or use other data, \
-    as its log explains; see 'oxkeeper doctor explain START-1'";
 
 /// The health of a member or of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +53,8 @@ pub enum Source {
 
 /// The status of one member. A value is `None` if it is unknown or does not apply.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+// `status_json` implements the traits, and adds the fields that describe the problems.
+#[serde(default, remote = "Self")]
 pub struct MemberStatus {
     /// The server ID, or `None` for a standalone server.
     pub id: Option<i64>,
@@ -99,37 +83,14 @@ pub struct MemberStatus {
     pub fsync_ms: Option<f64>,
     /// When the first of the member's own certificates expires, in Unix milliseconds.
     pub certificate_expires_at_ms: Option<i64>,
-    /// Names one of those certificates that has expired or is about to.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub certificate_problem: Option<String>,
     /// How far the member's clock is at least ahead of the median of the members' clocks.
     pub clock_offset_ms: Option<i64>,
     pub console_url: Option<String>,
-    /// The names of the active alarms.
-    pub alarms: Vec<String>,
-    /// Everything that needs attention, including the alarms.
-    pub problems: Vec<String>,
-    /// Present if the member is fenced or recovering.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub data_fault: Option<DataFault>,
-    /// Whether `db.autocreate=false` keeps the member from voting.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub uninitialized: bool,
-    /// What has raised the files alarm, if it is active.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lost_file: Option<String>,
-    /// What has raised the restart alarm, if it is active and the caller is privileged.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub restart_problem: Option<String>,
-    /// Whether `version-2` is missing or not writable, so that the member cannot store a new epoch.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub exits_at_election: bool,
+    #[serde(skip)]
+    pub problems: Vec<Problem>,
     /// Facts that deserve attention, but do not affect the health.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// Names the absent voters that the election waits for, because another voter has lost its data.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub election_wait: Option<String>,
     /// Present if the member is not serving, because its `mntr` then has no keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_state: Option<DataStatus>,
@@ -141,13 +102,6 @@ pub struct DataStatus {
     pub state: String,
     pub reason: String,
     pub cluster_id: String,
-}
-
-/// The data state of a member that is fenced or recovering.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataFault {
-    pub state: String,
-    pub reason: String,
 }
 
 /// The status of an ensemble or a standalone server.
@@ -210,73 +164,30 @@ impl MemberStatus {
         host.clone_into(&mut self.host);
     }
 
-    pub(super) fn add_data_fault(&mut self, state: &str, reason: &str) {
-        self.problems.push(format!("data is {state} ({reason})"));
-        self.data_fault = Some(DataFault {
-            state: state.to_owned(),
-            reason: reason.to_owned(),
-        });
+    /// Returns what has raised the files alarm, if it is active.
+    pub fn lost_file(&self) -> Option<&str> {
+        self.problems.iter().find_map(|problem| match problem {
+            Problem::LostFile { fault } => Some(fault.as_str()),
+            _ => None,
+        })
     }
 
-    pub(super) fn add_files_alarm(&mut self, fault: &str) {
-        self.alarms.push(FILES_ALARM.to_owned());
-        self.problems.push(format!(
-            "{FILES_ALARM} alarm: {fault}; see 'oxkeeper doctor explain LOG-5'"
-        ));
-        self.lost_file = Some(fault.to_owned());
-    }
-
-    /// Removes the files alarm, and returns whether there was one.
-    pub(super) fn clear_files_alarm(&mut self) -> bool {
-        let Some(fault) = self.lost_file.take() else {
-            return false;
+    /// Adds a problem, unless the member has it already.
+    pub fn add_problem(&mut self, problem: Problem) {
+        let as_text = Problem::Other {
+            text: problem.to_string(),
         };
-        self.alarms.retain(|alarm| alarm != FILES_ALARM);
-        self.problems.retain(|problem| !problem.contains(&fault));
-        true
-    }
-
-    pub(super) fn add_restart_alarm(&mut self, problem: String) {
-        self.alarms.push(RESTART_ALARM.to_owned());
-        self.problems.push(HIDDEN_RESTART_PROBLEM.to_owned());
-        self.restart_problem = Some(problem);
-    }
-
-    /// Shows the cause of the restart alarm among the problems, or removes it.
-    pub(super) fn disclose_restart_problem(&mut self, is_privileged: bool) {
-        if !is_privileged {
-            self.restart_problem = None;
-        }
-        let mut problems = self.problems.iter_mut();
-        let hidden = problems.find(|problem| *problem == HIDDEN_RESTART_PROBLEM);
-        if let Some((hidden, cause)) = hidden.zip(self.restart_problem.as_ref()) {
-            *hidden =
-                format!("{RESTART_ALARM} alarm: {cause}; see 'oxkeeper doctor explain START-1'");
+        let mut known = self.problems.iter_mut();
+        match known.find(|known| **known == problem || **known == as_text) {
+            Some(known) => *known = problem,
+            None => self.problems.push(problem),
         }
     }
 
-    /// Returns the cause of the restart alarm as far as the caller may see it, if it is active.
-    pub fn describe_restart_alarm(&self) -> Option<&str> {
-        let is_active = self.alarms.iter().any(|alarm| alarm == RESTART_ALARM);
-        let hidden = "the next start would fail or use other data, as the server's log explains";
-        is_active.then(|| self.restart_problem.as_deref().unwrap_or(hidden))
-    }
-
-    /// Describes the clock's offset, if it is large enough to be a problem.
-    pub fn describe_wrong_clock(&self) -> Option<String> {
-        let offset_ms = self
-            .clock_offset_ms
-            .filter(|ms| ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS)?;
-        let seconds = (offset_ms.unsigned_abs() + 500) / 1000;
-        let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
-        Some(format!(
-            "its clock is {seconds} s {direction} the median of the members' clocks"
-        ))
-    }
-
-    pub(super) fn mark_as_uninitialized(&mut self) {
-        self.problems.push(UNINITIALIZED.to_owned());
-        self.uninitialized = true;
+    /// Returns whether the member is serving, and would also be part of the next quorum.
+    pub fn survives_election(&self) -> bool {
+        let mut effects = self.problems.iter().map(Problem::effect);
+        self.is_serving() && effects.all(|effect| effect != Effect::NextElection)
     }
 
     /// Returns whether the member was assessed as healthy or degraded.
@@ -294,7 +205,7 @@ impl MemberStatus {
         let Some(role) = self.role else { return };
         if matches!(role, Role::Looking | Role::ReadOnly) {
             self.health = Health::Unavailable;
-            return self.add_problem("has no leader");
+            return self.add_problem(Problem::NoLeader);
         }
         if self.lag.is_none()
             && let Some((own, leader)) = self.parsed_zxid().zip(leader_zxid)
@@ -304,10 +215,10 @@ impl MemberStatus {
             self.lag = Some(leader.0.saturating_sub(own.0).max(0));
         }
         if self.lag.is_some_and(|lag| lag > MAX_HEALTHY_LAG) {
-            self.add_problem("is far behind the leader");
+            self.add_problem(Problem::Lagging);
         }
         if self.digest_agrees == Some(false) {
-            self.add_problem("its tree digest differs from the other members'; see 'oxkeeper doctor explain DIV-1'");
+            self.add_problem(Problem::DigestMismatch);
         }
         self.health = if self.problems.is_empty() {
             Health::Healthy
@@ -315,17 +226,18 @@ impl MemberStatus {
             Health::Degraded
         };
     }
-
-    fn add_problem(&mut self, problem: &str) {
-        if !self.problems.iter().any(|known| known == problem) {
-            self.problems.insert(0, problem.to_owned());
-        }
-    }
 }
 
 impl ClusterStatus {
     pub fn parsed_config(&self) -> Option<EnsembleConfig> {
         EnsembleConfig::parse(self.config.as_deref()?).ok()
+    }
+
+    /// Returns the member that has collected the status.
+    pub fn reporter(&self) -> Option<&MemberStatus> {
+        self.members
+            .iter()
+            .find(|member| member.id == self.reported_by)
     }
 
     /// Derives the health of each member and of the ensemble from the members' roles and problems.
@@ -353,10 +265,7 @@ impl ClusterStatus {
         };
         for member in &mut self.members {
             if is_removed(member) {
-                member.add_problem(
-                    "is not in the ensemble's configuration; add it with reconfig, or stop it if \
-                     it was removed",
-                );
+                member.add_problem(Problem::NotInConfiguration);
             }
             member.assess(leader_zxid);
         }
@@ -364,10 +273,9 @@ impl ClusterStatus {
         let count = |health| listed().filter(|member| member.health == health).count();
         let (healthy, unknown) = (count(Health::Healthy), count(Health::Unknown));
         let serving = healthy + count(Health::Degraded);
-        let leader_exits = self
-            .members
-            .iter()
-            .any(|member| member.id == self.leader && member.exits_at_election);
+        let leader_exits = self.members.iter().any(|member| {
+            member.id == self.leader && member.is_serving() && !member.survives_election()
+        });
         let tolerance = |is_up: fn(&MemberStatus) -> bool| {
             let up = self.members.iter().filter(|member| is_up(member));
             let up = up.filter_map(|member| member.id.map(ServerId));
@@ -378,7 +286,7 @@ impl ClusterStatus {
         self.failures_tolerated = if is_standalone {
             Some(0)
         } else {
-            let surviving = tolerance(|it| it.is_serving() && !it.exits_at_election);
+            let surviving = tolerance(MemberStatus::survives_election);
             // An election needs the leader's failure, which costs nothing if it would exit anyway.
             let with_election = surviving.map_or(0, |count| count + usize::from(leader_exits));
             tolerance(MemberStatus::is_serving).map(|count| count.min(with_election))
@@ -393,7 +301,7 @@ impl ClusterStatus {
             _ => Health::Unavailable,
         };
         let total = listed().count();
-        let mut outlook = match self.failures_tolerated {
+        let outlook = match self.failures_tolerated {
             Some(0) => "the quorum is lost if one more voter fails".to_owned(),
             Some(1) => "the ensemble tolerates 1 more failure".to_owned(),
             Some(count) => format!("the ensemble tolerates {count} more failures"),
@@ -403,14 +311,6 @@ impl ClusterStatus {
             None if lacks_reports => "this member can reach no quorum".to_owned(),
             None => "there is no quorum".to_owned(),
         };
-        let exiting = listed().filter(|member| member.exits_at_election);
-        let exiting = Vec::from_iter(exiting.filter_map(|member| Some(member.id?.to_string())));
-        if !exiting.is_empty() {
-            outlook += &format!(
-                ". These members cannot write to version-2, and would exit at the next election: {}",
-                exiting.join(", ")
-            );
-        }
         self.summary = match (is_standalone, &config) {
             (true, _) => "The standalone server is serving".to_owned(),
             (false, None) => "The other members are unknown".to_owned(),
@@ -420,40 +320,6 @@ impl ClusterStatus {
             (false, Some(_)) => format!("Members serving: {serving} of {total}; {outlook}"),
         };
     }
-}
-
-/// Returns how many of the voters in `up` may fail in the worst case without loss of the quorum, or
-/// `None` if they are not a quorum.
-fn failures_tolerated(config: &EnsembleConfig, up: &BTreeSet<ServerId>) -> Option<usize> {
-    let groups: Vec<Vec<ServerId>> = if config.groups.is_empty() {
-        vec![config.voters().collect()]
-    } else {
-        config
-            .groups
-            .values()
-            .map(|it| it.iter().copied().collect())
-            .collect()
-    };
-    let weight = |id: &ServerId| i128::from(config.voting_weight(*id));
-    // For each group that counts, the fewest failures that leave it without a majority.
-    let mut costs = Vec::new();
-    for group in groups {
-        let total: i128 = group.iter().map(weight).sum();
-        let mut left: Vec<_> = group
-            .iter()
-            .filter(|id| up.contains(id))
-            .map(weight)
-            .collect();
-        left.sort_unstable();
-        let before = left.len();
-        while left.iter().sum::<i128>() * 2 > total && left.pop().is_some() {}
-        if total > 0 {
-            costs.push(before - left.len());
-        }
-    }
-    costs.sort_unstable();
-    let fatal: usize = costs.iter().take(costs.len().div_ceil(2)).sum();
-    fatal.checked_sub(1)
 }
 
 impl fmt::Display for Health {
@@ -484,11 +350,11 @@ impl fmt::Display for Role {
 mod tests {
     use super::*;
 
-    fn config_of(voters: i64, more: &str) -> EnsembleConfig {
+    fn config_of(voters: i64) -> EnsembleConfig {
         let lines: Vec<_> = (1..=voters)
             .map(|id| format!("server.{id}=h{id}:1:2\n"))
             .collect();
-        EnsembleConfig::parse(&(lines.concat() + more)).unwrap()
+        EnsembleConfig::parse(&lines.concat()).unwrap()
     }
 
     #[test]
@@ -515,27 +381,6 @@ mod tests {
     }
 
     #[test]
-    fn tolerance_is_the_worst_case() {
-        let groups = "group.1=1:2:3\ngroup.2=4:5:6\ngroup.3=7:8:9";
-        let cases: [(i64, &str, &[i64], Option<usize>); 9] = [
-            (3, "", &[1, 2, 3], Some(1)),
-            (3, "", &[1], None),
-            (4, "", &[1, 2, 3], Some(0)),
-            (5, "", &[1, 2, 3, 4, 5], Some(2)),
-            (3, "server.4=h:1:2:observer", &[1, 2, 4], Some(0)),
-            (9, groups, &[1, 2, 3, 4, 5, 6, 7, 8, 9], Some(3)),
-            (9, groups, &[1, 2, 4, 5], Some(0)),
-            (9, groups, &[1, 2, 3, 4, 7], None),
-            (3, "group.1=1:2:3\nweight.1=5", &[1, 2, 3], Some(0)),
-        ];
-        for (voters, more, up, expected) in cases {
-            let ids = up.iter().copied().map(ServerId).collect();
-            let found = failures_tolerated(&config_of(voters, more), &ids);
-            assert_eq!(found, expected, "{voters} {more} {up:?}");
-        }
-    }
-
-    #[test]
     fn tolerance_allows_for_members_that_exit_at_an_election() {
         for (voters, exiting, expected) in [
             (3, &[][..], 1),
@@ -553,16 +398,21 @@ mod tests {
                 } else {
                     Role::Follower
                 }),
-                exits_at_election: exiting.contains(&id),
+                problems: Vec::from_iter(
+                    exiting
+                        .contains(&id)
+                        .then_some(Problem::UnwritableDirectory),
+                ),
                 ..MemberStatus::default()
             };
             let mut status = ClusterStatus {
-                config: Some(config_of(voters, "").to_string()),
+                config: Some(config_of(voters).to_string()),
                 members: (1..=voters).map(member).collect(),
                 ..ClusterStatus::default()
             };
             status.assess();
             assert_eq!(status.failures_tolerated, Some(expected), "{exiting:?}");
+            assert_eq!(status.health == Health::Healthy, exiting.is_empty());
         }
     }
 
@@ -595,7 +445,7 @@ mod tests {
                 ..member.clone()
             });
             let mut status = ClusterStatus {
-                config: Some(config_of(3, "").to_string()),
+                config: Some(config_of(3).to_string()),
                 members: numbered.collect(),
                 ..ClusterStatus::default()
             };

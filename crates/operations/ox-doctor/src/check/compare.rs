@@ -10,7 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use ox_command::target::ServerDirs;
-use ox_proto::{DataState, TxnRecord, Zxid};
+use ox_proto::{DataState, EnsembleConfig, TxnRecord, Zxid};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::records::RecordCursor;
 use ox_toolkit::time::format_local_time;
@@ -19,14 +19,15 @@ use ox_txnlog::IoFailure;
 use super::advice::{self, Majority};
 use super::summary::{DirectorySummary, ExtraTransactions, LogComparison, report_io_error};
 use super::unrelated::{have_unrelated_trees, report_histories};
+use super::votes::DirectoryVotes;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 
-/// Compares the directories. `voters` is the size of the ensemble, if a `zoo.cfg` states it.
+/// Compares the directories. `config` lists the members, if a `zoo.cfg` was given.
 pub(super) fn compare_directories(
     summaries: &[DirectorySummary],
-    voters: Option<usize>,
+    config: Option<&EnsembleConfig>,
     report: &mut DiagnosticReport,
 ) {
     let [_, _, ..] = summaries else { return };
@@ -45,24 +46,29 @@ pub(super) fn compare_directories(
         }
     }
     let before = report.findings.len();
-    let intact = summaries.iter().filter(|one| one.is_intact).count();
-    // An ensemble normally has an odd number of voters.
-    let total = voters.unwrap_or(summaries.len() | 1).max(summaries.len());
-    let unseen = total - summaries.len();
-    if !report.has_leader && (intact + unseen) * 2 <= total {
+    let votes = DirectoryVotes::new(summaries, config);
+    let intact = Vec::from_iter(
+        summaries
+            .iter()
+            .filter(|one| one.is_intact)
+            .map(|one| &one.place),
+    );
+    if !report.has_leader && !votes.may_be_quorum(&intact) {
         let time = time.map_or_else(String::new, |time| {
             format!(" ({})", format_local_time(time))
         });
         let what = format!(
-            "{intact} of {} directories are intact, which is not a majority. {} is the most \
+            "{} of {} directories are intact, which is not a majority. {} is the most \
              recent, up to transaction {last}{time}",
+            intact.len(),
             summaries.len(),
             best.place
         );
         let found = Finding::new_problem(Id::Quorum1, what).with_path(&best.place.data_dir);
         report.findings.push(found.with_zxid(last));
     }
-    let (mut others, mut agreeing) = (Vec::new(), usize::from(best.is_intact));
+    let mut others = Vec::new();
+    let mut agreeing = Vec::from_iter(best.is_intact.then_some(&best.place));
     for other in summaries.iter().filter(|other| other.place != best.place) {
         let comparison = match compare_logs(best, other, last, ScanExtent::All) {
             Ok(comparison) => comparison,
@@ -72,7 +78,7 @@ pub(super) fn compare_directories(
         let agrees = found
             .as_ref()
             .is_none_or(|it| it.severity == Severity::Warning);
-        agreeing += usize::from(other.is_intact && agrees);
+        agreeing.extend((other.is_intact && agrees).then_some(&other.place));
         // A standalone server's directory and its earlier copy need not agree on anything.
         if best.is_forked_from_the_start()
             && other.is_forked_from_the_start()
@@ -90,9 +96,9 @@ pub(super) fn compare_directories(
     if let Some(id) = problems.map(|found| found.id).chain(data_loss).next() {
         let majority = if report.has_leader {
             Majority::Serving
-        } else if agreeing * 2 > total {
+        } else if votes.is_quorum(&agreeing) {
             Majority::Intact
-        } else if (agreeing + unseen) * 2 > total {
+        } else if votes.may_be_quorum(&agreeing) {
             Majority::Unknown
         } else {
             Majority::Lost

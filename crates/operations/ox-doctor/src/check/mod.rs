@@ -26,6 +26,7 @@ mod state;
 mod summary;
 mod tree;
 mod unrelated;
+mod votes;
 
 use std::path::Path;
 
@@ -105,11 +106,12 @@ pub fn check_files(
                 .for_each(drop);
         }
     }
-    let voters = targets.iter().filter_map(|target| match target {
-        CheckTarget::Config(_, config) => Some(config.ensemble.as_ref()?.members.voters().count()),
+    let configs = targets.iter().filter_map(|target| match target {
+        CheckTarget::Config(_, config) => Some(&config.ensemble.as_ref()?.members),
         _ => None,
     });
-    compare::compare_directories(&summary, voters.max(), &mut report);
+    let config = configs.max_by_key(|config| config.voters().count());
+    compare::compare_directories(&summary, config, &mut report);
     report
 }
 

@@ -116,7 +116,7 @@ pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
                 }
             }
             let now = Timestamp::now().as_millisecond();
-            let report = online::check_servers(&found, client, now)?;
+            let (report, mut statuses) = online::check_servers(&found, client, now)?;
             let progress = ProgressIndicator::show("checking");
             let mut report = check::check_files(&found, *digests, now, report);
             for target in &found {
@@ -128,8 +128,8 @@ pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
                     .iter()
                     .filter_map(|target| check_stand_in(target, stand_in)),
             );
-            let ensembles = lost_files::check_running_servers(&found, client, &mut report);
-            member_problems::report(&ensembles, now, &mut report);
+            lost_files::add_damage(&found, &mut statuses, &mut report);
+            member_problems::report(&statuses, now, &mut report);
             report.unchecked.splice(..0, unknown);
             if *json {
                 let observations = report.observations.drain(..);

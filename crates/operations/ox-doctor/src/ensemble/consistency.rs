@@ -36,18 +36,6 @@ fn check_configurations(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticRe
     }
     if let Some(config) = &ensemble.config {
         for member in &ensemble.members {
-            if member
-                .id
-                .is_some_and(|id| !config.members.contains_key(&id))
-                && member.mode() != Some(Mode::Observer)
-            {
-                let text = "the server is not in the ensemble's configuration, so it has no vote; \
-                            add it with reconfig, or stop it if it was removed";
-                let found = Finding::new_warning(Id::Cfg1, text);
-                report
-                    .findings
-                    .push(found.with_server(member.at.to_string()));
-            }
             // A lagging member may not have the latest version yet.
             let other = member.config.as_ref();
             let Some(other) = other.filter(|other| other.version == config.version) else {

@@ -1,15 +1,13 @@
-//! Discovers all members of an ensemble from a few known servers.
+//! Queries each member that the survey has found with the diagnostic four-letter words.
 
-use std::collections::BTreeMap;
-use std::thread;
-
-use ox_admin::cluster::{MemberDiagnostics, MemberStatus};
+use ox_admin::cluster::{ClusterStatus, MemberDiagnostics};
+use ox_cluster::survey::{Contact, Origin, Survey, in_parallel, is_same_endpoint};
 use ox_command::srvr::Mode;
-use ox_command::survey::client_address;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use ox_server::health::Problem;
 
 use super::file_settings::FileSettings;
-use super::member::{QueriedMember, QueryError, ReportedState};
+use super::member::{QueriedMember, ReportedState};
 use super::transport::Network;
 
 /// A server that the user has named by its address or its `zoo.cfg`.
@@ -41,135 +39,86 @@ pub(super) struct DiscoveredEnsemble {
     /// The newest membership configuration that any member reports, falling back to the one in the
     /// configuration file. `None` for standalone servers.
     pub(super) config: Option<EnsembleConfig>,
-    /// The members whose role an Oxkeeper member has learned over the election ports.
-    pub(super) views: BTreeMap<ServerId, MemberStatus>,
+    pub(super) survey: Survey,
 }
 
 impl DiscoveredEnsemble {
-    /// Queries `servers`, and then the other members in their configuration, in parallel.
+    /// Queries `servers`, and then the other members of their ensemble, in parallel.
     pub(super) fn discover(
         servers: &[NamedServer],
         configured_members: Option<&EnsembleConfig>,
         network: &dyn Network,
     ) -> Self {
-        let addresses = servers.iter().map(|server| server.at.clone());
-        let mut members = query_members(addresses.collect(), network);
-        let mut views = BTreeMap::new();
-        for (member, server) in members.iter_mut().zip(servers) {
-            member.is_from_config = server.is_from_config;
-            member.id = member.id.or(server.id);
-            if member.may_be_oxkeeper
-                && member.mode() != Some(Mode::Standalone)
-                && member.id.is_none_or(|id| !views.contains_key(&id))
-                && let Ok(view) = network.fetch_view(&member.at)
-                && let Some((id, config)) = view.reported_by.zip(view.parsed_config())
-            {
-                member.id = Some(ServerId(id));
-                member.config.get_or_insert(config);
-                let known = view.members.into_iter().filter(|peer| peer.role.is_some());
-                views.extend(known.filter_map(|peer| Some((ServerId(peer.id?), peer))));
-            }
-        }
         let mut ensemble = Self {
-            members,
+            members: in_parallel(servers, |server| {
+                QueriedMember::query(server.at.clone(), network)
+            }),
             config: configured_members.cloned(),
-            views,
+            survey: Survey::default(),
         };
-        // The second round follows a newer configuration that the first one has found.
+        ensemble.adopt_newest_config();
+        let named = Vec::from_iter(servers.iter().zip(&ensemble.members).map(
+            |(server, member)| {
+                let origin = if server.is_from_config {
+                    Origin::ConfigFile
+                } else {
+                    Origin::Argument
+                };
+                (server.at.clone(), member.id.or(server.id), origin)
+            },
+        ));
+        // The second round follows a newer configuration that an Apache member has reported.
         for _ in 0..2 {
-            let known = ensemble
-                .members
+            let named = named
                 .iter()
-                .rev()
-                .filter_map(|member| member.config.as_ref());
-            if let Some(newest) = known.max_by_key(|config| config.version) {
-                ensemble.config = Some(newest.clone());
+                .map(|(at, id, origin)| Contact::new(at.clone(), *id, *origin));
+            ensemble.survey = Survey::run(Vec::from_iter(named), ensemble.config.as_ref(), network);
+            ensemble.query_contacts(network);
+            ensemble.adopt_newest_config();
+            let surveyed = ensemble
+                .survey
+                .ensemble
+                .as_ref()
+                .and_then(ClusterStatus::parsed_config);
+            let version =
+                |config: &Option<EnsembleConfig>| config.as_ref().map(|config| config.version);
+            if version(&ensemble.config) <= version(&surveyed) {
+                break;
             }
-            ensemble.identify_members(network);
-            ensemble.query_other_members(network);
-        }
-        for member in ensemble
-            .members
-            .iter_mut()
-            .filter(|member| member.data.is_none())
-        {
-            let view = member.id.and_then(|id| ensemble.views.get(&id));
-            member.data = view.and_then(ReportedState::from_status);
         }
         ensemble.members.sort_by_key(|member| member.id);
         ensemble
     }
 
-    /// Identifies by address the members that do not report their ID, and drops the second entry of
-    /// a server that was named by both its address and its `zoo.cfg`.
-    fn identify_members(&mut self, network: &dyn Network) {
-        for mut member in std::mem::take(&mut self.members) {
-            if let Some(config) = self.config.as_ref().filter(|_| member.id.is_none()) {
-                let mut lines = config.members.keys().copied().filter(|id| {
-                    let at = client_address(&config.members[id], Some(member.at.port));
-                    at.is_some_and(|at| is_same_endpoint(&at, &member.at, network))
-                });
-                member.id = lines.next().filter(|_| lines.next().is_none());
-            }
-            let same = self.members.iter_mut().find(|known| {
-                is_same_endpoint(&known.at, &member.at, network)
-                    || member.is_from_config
-                        && member.id.is_some()
-                        && known.id == member.id
-                        && known.at.port == member.at.port
-            });
-            match same {
-                Some(known) => known.id = known.id.or(member.id),
-                None => self.members.push(member),
-            }
+    fn adopt_newest_config(&mut self) {
+        let known = self
+            .members
+            .iter()
+            .rev()
+            .filter_map(|member| member.config.as_ref());
+        if let Some(newest) = known.max_by_key(|config| config.version) {
+            self.config = Some(newest.clone());
         }
     }
 
-    fn query_other_members(&mut self, network: &dyn Network) {
-        let Some(config) = &self.config else { return };
-        let near = self.members.iter().find(|member| member.config.is_some());
-        let Some(near) = near.or(self.members.first()) else {
-            return;
-        };
-        let mut places = BTreeMap::new();
-        for id in config
-            .members
-            .keys()
-            .filter(|id| self.member(**id).is_none())
-        {
-            let line = &config.members[id];
-            let Some(at) = client_address(line, Some(near.at.port)) else {
-                continue;
-            };
-            let is_guess = line.client.is_none();
-            let reported = self
-                .views
-                .get(id)
-                .and_then(|view| Endpoint::parse(view.address.as_deref()?));
-            let at = reported.filter(|_| is_guess).unwrap_or(at);
-            // Members may share a host, or each have the same loopback address.
-            if !self
-                .members
-                .iter()
-                .any(|member| is_same_endpoint(&at, &member.at, network))
-            {
-                places.entry(at).or_insert((*id, is_guess));
-            }
-        }
-        for mut member in query_members(places.keys().cloned().collect(), network) {
-            let (id, is_guess) = places[&member.at];
-            member.is_guess = is_guess;
-            member.id = member.id.or(Some(id));
-            // The named servers may run Apache ZooKeeper, or be cut off from this member.
-            if member.srvr == Err(QueryError::NotServing)
-                && member.data.is_none()
-                && !self.views.contains_key(&id)
-                && let Ok(view) = network.fetch_view(&member.at)
-            {
-                member.data = ReportedState::of_reporter(&view);
-            }
-            self.members.push(member);
-        }
+    /// Replaces the members with the survey's contacts, and queries those that are new.
+    fn query_contacts(&mut self, network: &dyn Network) {
+        let mut queried = std::mem::take(&mut self.members);
+        let contacts = self.survey.contacts.iter().map(|contact| {
+            let index = queried.iter().position(|member| member.at == contact.at);
+            (contact, index.map(|index| queried.remove(index)))
+        });
+        self.members = in_parallel(contacts, |(contact, queried)| {
+            let mut member =
+                queried.unwrap_or_else(|| QueriedMember::query(contact.at.clone(), network));
+            member.id = member.id.or(contact.id);
+            member.is_guess = contact.origin == Origin::Guess;
+            member.is_from_config = contact.origin == Origin::ConfigFile;
+            member.config = member.config.or_else(|| contact.view()?.parsed_config());
+            let status = member.id.and_then(|id| self.survey.member(id));
+            member.data = member.data.or_else(|| ReportedState::from_status(status?));
+            member
+        });
     }
 
     /// Returns the index of the member that `server` names.
@@ -187,8 +136,11 @@ impl DiscoveredEnsemble {
             };
             let member = &self.members[index];
             // A member that is not serving reports no version, but may have provided a view.
-            let has_view =
-                member.is_leaderless() && member.id.is_some_and(|id| self.views.contains_key(&id));
+            let has_view = member.is_leaderless()
+                && member
+                    .id
+                    .and_then(|id| self.survey.contact(id)?.view())
+                    .is_some();
             if member.reports.is_some() || !(member.is_oxkeeper() || has_view) {
                 continue;
             }
@@ -232,13 +184,30 @@ impl DiscoveredEnsemble {
                 .is_some_and(|member| member.mode() == Some(Mode::Standalone))
     }
 
-    /// Returns whether a member whose client address is unknown listens on its election port.
-    pub(super) fn has_unqueried_running_member(&self, network: &dyn Network) -> bool {
-        let lines = self.config.iter().flat_map(|config| &config.members);
-        lines
-            .filter(|(id, _)| self.member(**id).is_none())
-            .flat_map(|(_, line)| &line.addresses)
-            .any(|address| network.connect(&address.election_endpoint()).is_ok())
+    /// Returns whether a member whose client address is unknown is running.
+    pub(super) fn has_unqueried_running_member(&self) -> bool {
+        let mut states = self.survey.states.iter();
+        states.any(|(id, state)| self.member(*id).is_none() && state.is_running())
+    }
+
+    /// Returns the statuses, in which each member has the address that the findings use for it.
+    pub(super) fn into_statuses(mut self) -> Vec<ClusterStatus> {
+        for status in self
+            .survey
+            .ensemble
+            .iter_mut()
+            .flat_map(|status| &mut status.members)
+        {
+            let mut members = self.members.iter();
+            if let Some(member) = members.find(|member| member.id.map(|id| id.0) == status.id) {
+                status.address = Some(member.at.to_string());
+                // The check of the network has reported this, with its cause.
+                status
+                    .problems
+                    .retain(|problem| !matches!(problem, Problem::NoStatus { .. }));
+            }
+        }
+        Vec::from_iter(self.survey.ensemble.into_iter().chain(self.survey.others))
     }
 
     /// Returns the current leader.
@@ -255,28 +224,4 @@ impl DiscoveredEnsemble {
             .and_then(|leader| leader.integer_metric("synced_followers"));
         followers.map_or(0, |followers| 1 + followers)
     }
-}
-
-fn query_members(servers: Vec<Endpoint>, network: &dyn Network) -> Vec<QueriedMember> {
-    thread::scope(|scope| {
-        let queries: Vec<_> = servers
-            .into_iter()
-            .map(|at| scope.spawn(|| QueriedMember::query(at, network)))
-            .collect();
-        let members = queries.into_iter().map(thread::ScopedJoinHandle::join);
-        members
-            .map(|member| member.expect("a member query panicked"))
-            .collect()
-    })
-}
-
-fn is_same_endpoint(left: &Endpoint, right: &Endpoint, network: &dyn Network) -> bool {
-    if left.port != right.port || left.host == right.host {
-        return left == right;
-    }
-    let addresses = |at: &Endpoint| network.resolve_host(&at.host).unwrap_or_default();
-    let others = addresses(right);
-    addresses(left)
-        .iter()
-        .any(|address| others.contains(address))
 }

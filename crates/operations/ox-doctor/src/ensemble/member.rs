@@ -8,9 +8,10 @@ use std::io::ErrorKind;
 use std::str::FromStr;
 
 use ox_admin::cluster::{ClusterStatus, MemberDiagnostics, MemberStatus};
+use ox_command::membership::{conf_value, membership_in_conf, parse_digests, parse_membership};
 use ox_command::srvr::{Mode, SrvrResponse};
-use ox_command::survey::{conf_value, membership_in_conf, parse_digests, parse_membership};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
+use ox_server::health::Problem;
 
 use super::transport::Network;
 use crate::id::Id;
@@ -52,29 +53,25 @@ impl ReportedState {
             });
         }
         // Release 0.8 reports only a fault.
-        let fault = member.data_fault.clone()?;
-        Some(Self {
-            state: fault.state,
-            reason: fault.reason,
-            cluster: "unknown".to_owned(),
+        member.problems.iter().find_map(|problem| match problem {
+            Problem::DataFault { state, reason } => Some(Self {
+                state: state.clone(),
+                reason: reason.clone(),
+                cluster: "unknown".to_owned(),
+            }),
+            _ => None,
         })
     }
 
     /// Returns the recovery state of the member that has provided `status`.
     pub(crate) fn of_reporter(status: &ClusterStatus) -> Option<Self> {
-        let mut members = status.members.iter();
-        Self::from_status(members.find(|member| member.id == status.reported_by)?)
+        Self::from_status(status.reporter()?)
     }
 
     /// Returns the ID of the fault that this recovery state indicates, or `None` if the state is
     /// healthy.
     pub(crate) fn fault_id(&self) -> Option<Id> {
-        match (&*self.state, &*self.reason) {
-            ("recovering", _) | ("fenced", "missing_log") => Some(Id::Log5),
-            ("fenced", "digest_mismatch" | "unreplicated_writes") => Some(Id::Div1),
-            ("fenced", _) => Some(Id::Id1),
-            _ => None,
-        }
+        Id::of_problem(&Problem::from_data_state(&self.state, &self.reason)?)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ox_cluster::survey::MemberState;
 use ox_proto::{Endpoint, EnsembleMember as MemberEntry, MemberRole, ServerId};
 
 use super::discovery::DiscoveredEnsemble;
@@ -108,17 +109,19 @@ fn is_behind_firewall(
     ensemble: &DiscoveredEnsemble,
     network: &dyn Network,
 ) -> bool {
-    let (Some(id), Some(config)) = (member.id, &ensemble.config) else {
-        return false;
-    };
-    let seems_healthy = match (ensemble.views.get(&id), config.members.get(&id)) {
-        (Some(view), _) => view.is_serving(),
+    let Some(id) = member.id else { return false };
+    let seems_healthy = match ensemble.survey.states.get(&id) {
+        Some(MemberState::Serving) => true,
         // If the leader has responded, its count of followers decides instead.
-        (None, Some(entry)) if ensemble.voters_in_sync() == 0 => {
-            let mut addresses = entry.addresses.iter();
+        Some(MemberState::Unknown(_)) if ensemble.voters_in_sync() == 0 => {
+            let line = ensemble
+                .config
+                .as_ref()
+                .and_then(|config| config.members.get(&id));
+            let mut addresses = line.iter().flat_map(|line| &line.addresses);
             addresses.any(|address| network.connect(&address.election_endpoint()).is_ok())
         }
-        (None, _) => false,
+        _ => false,
     };
     seems_healthy && network.connect(&member.at).is_err()
 }

@@ -3,12 +3,16 @@
 //! Invariant: the quorum is reported as lost only if the voters whose state is unknown could not
 //! form one.
 
-use ox_command::survey::{DownReason, MemberReport, MemberState, survey_members};
+use std::collections::BTreeSet;
+
+use ox_admin::cluster::ClusterStatus;
+use ox_cluster::survey::{DownReason, MemberState};
 use ox_proto::{EnsembleConfig, ServerId};
+use ox_server::health::Problem;
+use ox_zab::{contains_quorum, failures_tolerated};
 
 use super::discovery::DiscoveredEnsemble;
 use super::member::{QueriedMember, QueryError, ReportedState};
-use super::transport::Network;
 use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
@@ -16,66 +20,47 @@ use crate::report::DiagnosticReport;
 /// The voters, by what is known about them.
 #[derive(Default)]
 struct Voters {
-    serving: Vec<ServerId>,
-    leaderless: Vec<ServerId>,
+    serving: BTreeSet<ServerId>,
+    leaderless: BTreeSet<ServerId>,
     /// The leaderless ones that `db.autocreate=false` keeps from voting.
-    uninitialized: Vec<ServerId>,
+    uninitialized: BTreeSet<ServerId>,
     /// Their election ports refuse connections.
-    stopped: Vec<ServerId>,
-    unknown: Vec<ServerId>,
+    stopped: BTreeSet<ServerId>,
+    unknown: BTreeSet<ServerId>,
 }
 
 impl Voters {
-    fn classify(
-        ensemble: &DiscoveredEnsemble,
-        config: &EnsembleConfig,
-        network: &dyn Network,
-    ) -> Self {
-        let reports = config.voters().map(|id| {
-            let report = match (ensemble.member(id), ensemble.views.get(&id)) {
-                (Some(member), _) if member.has_leader() => MemberReport::HasLeader,
-                (Some(member), _) if member.is_leaderless() => MemberReport::NoLeader,
-                (_, Some(view)) if view.is_serving() => MemberReport::HasLeader,
-                (_, Some(_)) => MemberReport::NoLeader,
-                _ => MemberReport::Missing,
-            };
-            (id, report)
-        });
+    fn classify(ensemble: &DiscoveredEnsemble, config: &EnsembleConfig) -> Self {
         let mut voters = Self::default();
-        for (id, state) in survey_members(config, reports, |port| network.connect(port)) {
-            let group = match state {
-                MemberState::Serving => &mut voters.serving,
-                MemberState::Down(DownReason::NoLeader) => &mut voters.leaderless,
-                MemberState::Down(DownReason::Stopped) => &mut voters.stopped,
-                MemberState::Unknown(_) => &mut voters.unknown,
+        for id in config.voters() {
+            let group = match ensemble.survey.states.get(&id) {
+                Some(MemberState::Serving) => &mut voters.serving,
+                Some(MemberState::Down(DownReason::NoLeader)) => &mut voters.leaderless,
+                Some(MemberState::Down(DownReason::Stopped)) => &mut voters.stopped,
+                Some(MemberState::Unknown(_)) | None => &mut voters.unknown,
             };
-            group.push(id);
-            if ensemble
-                .views
-                .get(&id)
-                .is_some_and(|view| view.uninitialized)
-            {
-                voters.uninitialized.push(id);
+            group.insert(id);
+            let member = ensemble.survey.member(id);
+            if member.is_some_and(|member| member.problems.contains(&Problem::Uninitialized)) {
+                voters.uninitialized.insert(id);
             }
         }
         voters
     }
 }
 
-pub(super) fn check_quorum(
-    ensemble: &DiscoveredEnsemble,
-    network: &dyn Network,
-    report: &mut DiagnosticReport,
-) {
+pub(super) fn check_quorum(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
     report.has_leader = ensemble.members.iter().any(QueriedMember::has_leader);
-    let Some(config) = &ensemble.config else {
+    let status = ensemble.survey.ensemble.as_ref();
+    let Some((status, config)) = status.and_then(|status| Some((status, status.parsed_config()?)))
+    else {
         if report.has_leader || ensemble.members.iter().any(QueriedMember::is_leaderless) {
             let text = "cannot list the members, so only the named servers were asked; pass a member's zoo.cfg too";
             report.unchecked.push(text.to_owned());
         }
         return report_leaderless_members(ensemble, report);
     };
-    let voters = Voters::classify(ensemble, config, network);
+    let voters = Voters::classify(ensemble, &config);
     report.has_leader |= !voters.serving.is_empty();
     let unasked = voters
         .unknown
@@ -88,37 +73,19 @@ pub(super) fn check_quorum(
             "not queried, because their client addresses are unknown: {unasked}. Pass each one's HOST:PORT too"
         ));
     }
-    let total = config.voters().count();
-    let needed = total / 2 + 1;
-    // A hierarchical quorum can be smaller than a majority.
-    let is_majority = config.groups.is_empty();
     if report.has_leader {
-        let in_sync = ensemble.voters_in_sync();
-        let serving = voters.serving.len().max(in_sync);
-        if in_sync == 0 && !voters.unknown.is_empty() {
-            report.unchecked.push(format!(
-                "the ensemble has a leader, but the state of these voters is unknown: {}",
-                list(&voters.unknown)
-            ));
-        } else if is_majority && serving <= needed && serving < total {
-            let text = format!(
-                "{serving} of {total} voters are serving; one more failure will lose the quorum"
-            );
-            report
-                .findings
-                .push(Finding::new_warning(Id::Quorum1, text));
-        }
-    } else if voters.unknown.len() >= if is_majority { needed } else { 1 } {
+        check_tolerance(status, &config, &voters, ensemble.voters_in_sync(), report);
+    } else if contains_quorum(&config, &voters.unknown) {
         report.unchecked.push(format!(
             "cannot tell whether the ensemble has a quorum, because the state of these voters is \
              unknown: {}. Run this check on one of their hosts",
             list(&voters.unknown)
         ));
     } else {
-        let mut views = ensemble.views.values();
-        let text = match views.find_map(|view| view.election_wait.as_ref()) {
+        let mut problems = status.members.iter().flat_map(|member| &member.problems);
+        let text = match problems.find(|problem| matches!(problem, Problem::ElectionWait { .. })) {
             Some(wait) => format!("no leader: {wait}"),
-            None => describe_lost_quorum(&voters, total),
+            None => describe_lost_quorum(&config, &voters),
         };
         return report
             .findings
@@ -127,11 +94,54 @@ pub(super) fn check_quorum(
     report_leaderless_members(ensemble, report);
 }
 
-fn describe_lost_quorum(voters: &Voters, total: usize) -> String {
-    let (running, needed) = (voters.leaderless.len(), total / 2 + 1);
-    let mut text = if running < needed {
-        format!("no leader: {running} of {total} voters are running, but {needed} are needed")
-    } else if running < needed + voters.uninitialized.len() {
+/// Warns if the ensemble tolerates no failure, although it would with all its voters. `in_sync` is the
+/// leader's own count, which includes the voters that this host cannot reach.
+fn check_tolerance(
+    status: &ClusterStatus,
+    config: &EnsembleConfig,
+    voters: &Voters,
+    in_sync: usize,
+    report: &mut DiagnosticReport,
+) {
+    let all = BTreeSet::from_iter(config.voters());
+    let unseen = in_sync.saturating_sub(voters.serving.len());
+    let mut serving = voters.serving.clone();
+    serving.extend(
+        voters
+            .unknown
+            .iter()
+            .chain(&voters.stopped)
+            .chain(&voters.leaderless)
+            .take(unseen),
+    );
+    let tolerated = if unseen == 0 {
+        status.failures_tolerated
+    } else {
+        failures_tolerated(config, &serving)
+    };
+    let is_reduced = serving != all || tolerated < failures_tolerated(config, &all);
+    if in_sync == 0 && !voters.unknown.is_empty() {
+        report.unchecked.push(format!(
+            "the ensemble has a leader, but the state of these voters is unknown: {}",
+            list(&voters.unknown)
+        ));
+    } else if is_reduced && tolerated.is_none_or(|count| count == 0) {
+        let text = format!(
+            "{} of {} voters are serving; one more failure will lose the quorum",
+            serving.len(),
+            all.len()
+        );
+        report
+            .findings
+            .push(Finding::new_warning(Id::Quorum1, text));
+    }
+}
+
+fn describe_lost_quorum(config: &EnsembleConfig, voters: &Voters) -> String {
+    let (running, total) = (voters.leaderless.len(), config.voters().count());
+    let mut text = if !contains_quorum(config, &voters.leaderless) {
+        format!("no leader: {running} of {total} voters are running, and they are not a quorum")
+    } else if !contains_quorum(config, &(&voters.leaderless - &voters.uninitialized)) {
         format!("no leader: {running} of {total} voters are running, but too few of them can vote")
     } else {
         format!(

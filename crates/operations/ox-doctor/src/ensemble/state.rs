@@ -1,6 +1,4 @@
-//! Reports members that are fenced or recovering, that run standalone, or whose clock is wrong.
-
-use ox_proto::Zxid;
+//! Reports members that are fenced or recovering, or that run standalone.
 
 use super::discovery::DiscoveredEnsemble;
 use super::member::QueriedMember;
@@ -38,39 +36,21 @@ pub(super) fn check_recovery_states(
     }
 }
 
-pub(super) fn check_clocks(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
-    for (id, view) in &ensemble.views {
-        if let Some(clock) = view.describe_wrong_clock() {
-            let found = Finding::new_warning(Id::Env1, format!("server.{}: {clock}", id.0));
-            report.findings.push(found.with_cause(Cause::WrongClock));
-        }
-    }
-}
-
-/// Reports the standalone servers that an ensemble lists, or that have the data of a member.
+/// Reports the standalone servers that an ensemble lists.
 pub(super) fn check_standalone_members(
     ensemble: &DiscoveredEnsemble,
     report: &mut DiagnosticReport,
 ) {
     for member in &ensemble.members {
-        let last_replicated = member
-            .reports
-            .as_ref()
-            .and_then(|reports| reports.last_replicated_zxid.map(Zxid));
-        let found = if let Some(id) = member.id.filter(|id| ensemble.runs_standalone(*id)) {
+        if let Some(id) = member.id.filter(|id| ensemble.runs_standalone(*id)) {
             let text = format!(
                 "server.{} is a member of the ensemble, but runs standalone",
                 id.0
             );
-            Finding::new_problem(Id::Cfg1, text)
-        } else if let Some(zxid) = last_replicated {
-            Finding::new_warning(Id::Cfg1, ox_store::describe_former_member(zxid))
-        } else {
-            continue;
-        };
-        let found = found.with_cause(Cause::FormerMember);
-        report
-            .findings
-            .push(found.with_server(member.at.to_string()));
+            let found = Finding::new_problem(Id::Cfg1, text).with_cause(Cause::FormerMember);
+            report
+                .findings
+                .push(found.with_server(member.at.to_string()));
+        }
     }
 }

@@ -3,6 +3,7 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
 use ox_admin::cluster::{ClusterStatus, MemberDiagnostics};
+use ox_cluster::survey::Transport;
 use ox_proto::Endpoint;
 
 use super::*;
@@ -128,7 +129,7 @@ impl FakeNetwork {
     }
 }
 
-impl Network for FakeNetwork {
+impl Transport for FakeNetwork {
     fn send_four_letter_word(&self, server: &Endpoint, word: &str) -> io::Result<String> {
         let mut responses = self.responses.iter();
         let found = responses.find(|((port, known), _)| (*port, *known) == (server.port, word));
@@ -145,6 +146,20 @@ impl Network for FakeNetwork {
         Err(ErrorKind::Unsupported.into())
     }
 
+    fn connect(&self, to: &Endpoint) -> io::Result<()> {
+        if self.closed.contains(&to.port) {
+            Err(ErrorKind::ConnectionRefused.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn resolve_host(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        host.parse().map(|ip| vec![ip]).map_err(io::Error::other)
+    }
+}
+
+impl Network for FakeNetwork {
     fn fetch_reports(&self, _: &Endpoint) -> io::Result<Vec<MemberDiagnostics>> {
         let copy = |reports: &MemberDiagnostics| MemberDiagnostics {
             responses: reports.responses.clone(),
@@ -165,18 +180,6 @@ impl Network for FakeNetwork {
             znode("/blob", 900_000, 0, Some(0)),
             znode("/queue", 0, 2_000_000, None),
         ])
-    }
-
-    fn connect(&self, to: &Endpoint) -> io::Result<()> {
-        if self.closed.contains(&to.port) {
-            Err(ErrorKind::ConnectionRefused.into())
-        } else {
-            Ok(())
-        }
-    }
-
-    fn resolve_host(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        host.parse().map(|ip| vec![ip]).map_err(io::Error::other)
     }
 }
 
@@ -216,6 +219,36 @@ fn down_member_is_reported_with_quorum_risk() {
         "{found:?}"
     );
     assert_eq!(found.len(), 3, "{found:?}");
+}
+
+#[test]
+fn quorum_verdicts_follow_groups_and_weights() {
+    let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+    let weights = "group.1=1:2:3\nweight.3=3\n";
+    for (lines, has_leader, expected) in [
+        (
+            "group.1=1:2:3\n",
+            true,
+            "2 of 3 voters are serving; one more failure",
+        ),
+        (
+            weights,
+            false,
+            "2 of 3 voters are running, and they are not a quorum",
+        ),
+    ] {
+        let lines = SERVER_LINES.replace("version=", &format!("{lines}version="));
+        let mut network = FakeNetwork::with_healthy_ensemble().with_member_down(3);
+        for port in [11, 12] {
+            network = network.replace_in_response(port, "conf", SERVER_LINES, &lines);
+            if !has_leader {
+                network.responses.insert((port, "srvr"), not_serving.into());
+            }
+        }
+        let report = network.run_checks_with_config(Some(&EnsembleConfig::parse(&lines).unwrap()));
+        assert_eq!(report.findings[0].id, Id::Quorum1, "{report:?}");
+        assert!(report.findings[0].what.contains(expected), "{report:?}");
+    }
 }
 
 #[test]
@@ -274,8 +307,7 @@ fn lost_quorum_lists_missing_members() {
     );
     let lines = EnsembleConfig::parse(SERVER_LINES).unwrap();
     let report = network.run_checks_with_config(Some(&lines));
-    let expected =
-        "no leader: 1 of 3 voters are running, but 2 are needed. Missing: server.2, server.3";
+    let expected = "no leader: 1 of 3 voters are running, and they are not a quorum. Missing: server.2, server.3";
     assert_eq!(report.findings[0].what, expected);
 }
 

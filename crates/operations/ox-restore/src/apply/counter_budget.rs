@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ox_admin::cluster::{ClusterStatus, Health, MemberStatus, Source};
 use ox_cluster::target::Target;
-use ox_metrics::resources::Alarm;
+use ox_server::health::Problem;
 use tokio::time::{Instant, sleep_until};
 
 const MEGABYTE: usize = 1_000_000;
@@ -110,9 +110,9 @@ impl CounterBudget {
                     .map_or("the server".to_owned(), |id| format!("member {id}"))
             };
             if member
-                .alarms
+                .problems
                 .iter()
-                .any(|alarm| alarm == Alarm::Disk.name())
+                .any(|problem| matches!(problem, Problem::DiskSpace { .. }))
             {
                 return Err(format!(
                     "{} has raised its disk alarm; free disk space, and run the command again",

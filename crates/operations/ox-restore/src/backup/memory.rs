@@ -35,7 +35,7 @@ impl RunningServer {
         Some(Self {
             target,
             data_dir: ox_config::read_data_dir(config)?,
-            files_alarm: own.lost_file.take(),
+            files_alarm: own.lost_file().map(str::to_owned),
         })
     }
 

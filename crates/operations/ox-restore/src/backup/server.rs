@@ -4,8 +4,8 @@ use std::path::Path;
 
 use ox_command::access::ServerTarget;
 use ox_command::four_letter_word::{query, select_server};
+use ox_command::membership::read_membership;
 use ox_command::session::background_runtime;
-use ox_command::survey::read_membership;
 use ox_config::Config;
 use ox_observer::VotingMembers;
 use ox_proto::{Endpoint, TxnHeader, TxnRecord, Zxid, path};

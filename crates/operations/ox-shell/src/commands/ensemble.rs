@@ -5,7 +5,7 @@
 use std::fs;
 
 use ox_client::NodeData;
-use ox_command::survey::{describe_missing_client_ports, parse_membership};
+use ox_command::membership::{describe_missing_client_ports, parse_membership};
 use ox_proto::{ReconfigRequest, path};
 
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell};

@@ -1,4 +1,4 @@
-//! Checks that the ensemble keeps its quorum while a running member restarts.
+//! Checks the health of a running server, and that its ensemble keeps the quorum while it restarts.
 //!
 //! Invariant: only voters that are known to be down can block, and only if the restart is what costs
 //! the quorum.
@@ -6,15 +6,18 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use ox_admin::cluster::AdminToken;
+use ox_cluster::survey::{Contact, MemberState, Origin, Survey};
 use ox_command::access::{ClientOptions, ServerTarget};
 use ox_command::srvr::Mode;
-use ox_command::survey::MemberState;
 use ox_config::{Config, KnownHosts};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use ox_server::health::Problem;
 use ox_zab::contains_quorum;
 
 use super::report::Report;
 use crate::members::{Ensemble, Member};
+use crate::transport::SessionlessTransport;
 
 const BRING_BACK: &str = "bring the other voters back first, and run this check again. \
     'oxkeeper doctor check' on a member's host shows why it does not serve";
@@ -32,7 +35,28 @@ enum Outcome {
 
 /// Checks the restart of the running member whose configuration is in `path`.
 pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
+    let (address, tls) = locate_client_port(path, config);
+    let token = AdminToken::read(&config.data_dir.join(AdminToken::FILE_NAME)).ok();
     let Some(ensemble) = &config.ensemble else {
+        if report.runs_oxkeeper
+            && let Some(at) = address
+        {
+            let transport = SessionlessTransport::new(
+                &EnsembleConfig::default(),
+                Some(at.clone()),
+                true,
+                tls,
+                token,
+            );
+            let survey = Survey::run(
+                vec![Contact::new(at, None, Origin::ConfigFile)],
+                None,
+                &transport,
+            );
+            for own in survey.others.iter().flat_map(|status| &status.members) {
+                report_problems(&own.problems, report);
+            }
+        }
         if let Some(Mode::Leader | Mode::Follower | Mode::Observer) = report.mode {
             let what = "this server is an ensemble member, but its configuration lists no ensemble, so it \
                         would restart as a standalone server";
@@ -40,12 +64,20 @@ pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
         }
         return;
     };
-    if !ensemble.members.is_voter(ensemble.id) {
+    let is_voter = ensemble.members.is_voter(ensemble.id);
+    if !is_voter && !report.runs_oxkeeper {
         return;
     }
     let listed = KnownHosts::read(ensemble).resolve(&ensemble.members);
-    let (address, tls) = locate_client_port(path, config);
-    let mut others = Ensemble::new(&listed, Some(ensemble.id), address, tls).query_states();
+    let mut others = Ensemble::new(&listed, Some(ensemble.id), address, tls, token).query_states();
+    if report.runs_oxkeeper
+        && let Some(own) = others.iter().find(|member| member.id == ensemble.id)
+    {
+        report_problems(own.problems(), report);
+    }
+    if !is_voter {
+        return;
+    }
     let is_down = |member: &Member| matches!(member.state, MemberState::Down(_));
     let has_no_quorum = others
         .iter()
@@ -90,6 +122,19 @@ pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
                 describe(is_down)
             );
             report.add_blocker(what, BRING_BACK);
+        }
+    }
+}
+
+/// Reports the problems that the server's status lists.
+fn report_problems(problems: &[Problem], report: &mut Report) {
+    for problem in problems {
+        let what = format!("the running server reports: {problem}");
+        let remedy = "run 'oxkeeper doctor check zoo.cfg', and follow its steps before a restart";
+        if matches!(problem, Problem::LostFile { .. }) {
+            report.add_blocker(what, remedy);
+        } else {
+            report.add_warning(what, remedy);
         }
     }
 }

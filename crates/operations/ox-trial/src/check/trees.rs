@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ox_admin::cluster::compare_latest_digests;
 use ox_command::four_letter_word::{query, query_srvr};
-use ox_command::survey::{client_address, parse_digests};
+use ox_command::membership::{client_address, parse_digests};
 use ox_config::Config;
 use ox_proto::{Endpoint, ServerId, Zxid};
 
@@ -130,13 +131,15 @@ fn compare(members: &[Member]) -> Result<Verdict, String> {
                 name(member)
             ));
         } else {
-            histories.push((member, digests));
+            let samples = digests.into_iter().map(|(zxid, digest)| (zxid.0, digest));
+            histories.push((member, Vec::from_iter(samples)));
         }
     }
     for (index, (first, ours)) in histories.iter().enumerate() {
         for (second, theirs) in &histories[index + 1..] {
-            match ours.iter().rfind(|(zxid, _)| theirs.contains_key(zxid)) {
-                Some((zxid, digest)) if theirs[zxid] != *digest => {
+            match compare_latest_digests(ours, theirs) {
+                Some((zxid, false)) => {
+                    let zxid = Zxid(zxid);
                     let (one, other) = (name(first), name(second));
                     let evidence =
                         format!("{one} and {other} have different digests at zxid {zxid}");

@@ -4,7 +4,7 @@
 
 use std::process::ExitCode;
 
-use ox_command::survey::{MemberState, UnknownReason};
+use ox_cluster::survey::{MemberState, UnknownReason};
 use ox_command::text::format_count;
 
 use super::comparison::Comparison;
@@ -264,7 +264,7 @@ impl Assessment {
     fn assess_members(&mut self, members: &[Member]) {
         for member in members {
             let (list, what, remedy) = match member.state {
-                MemberState::Serving => continue,
+                MemberState::Serving if member.software().is_some() => continue,
                 MemberState::Down(_) => (
                     &mut self.blockers,
                     "is not serving",
@@ -277,7 +277,7 @@ impl Assessment {
                     "may not be serving",
                     "check that it is running and reachable from this host",
                 ),
-                MemberState::Unknown(UnknownReason::NotQueried) => (
+                MemberState::Serving | MemberState::Unknown(UnknownReason::NotQueried) => (
                     &mut self.not_verified,
                     "could not be asked for its version, role and clients",
                     "run the trial with that member's zoo.cfg",

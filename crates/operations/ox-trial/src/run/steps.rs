@@ -9,10 +9,10 @@ use std::sync::Arc;
 use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::ignore_chroot;
 use ox_command::four_letter_word::select_server;
+use ox_command::membership::read_membership;
 use ox_command::memory_budget::{memory_budget, run_with_limit};
 use ox_command::progress::ProgressIndicator;
 use ox_command::session::background_runtime;
-use ox_command::survey::read_membership;
 use ox_config::{Config, KnownHosts};
 use ox_observer::{NoLeaderError, VotingMembers};
 use ox_proto::{Endpoint, EnsembleConfig};
@@ -104,7 +104,7 @@ impl Trial {
             return Err(self.describe_standalone());
         };
         let members = KnownHosts::read(ensemble).resolve(&ensemble.members);
-        let survey = Ensemble::new(&members, Some(ensemble.id), own, self.tls());
+        let survey = Ensemble::new(&members, Some(ensemble.id), own, self.tls(), None);
         let voters = VotingMembers::from_config(&config, &ensemble.members);
         let voters = voters.map_err(|error| describe_failure("the shadow", &error))?;
         let state = self.observe(voters, survey, Some(&config), evidence)?;
@@ -143,7 +143,7 @@ impl Trial {
             let members = EnsembleConfig::parse(&membership)?;
             Ok(Some((
                 voters,
-                Ensemble::new(&members, None, Some(server), tls),
+                Ensemble::new(&members, None, Some(server), tls, None),
             )))
         })?;
         let (voters, survey) = found.ok_or_else(|| self.describe_standalone())?;

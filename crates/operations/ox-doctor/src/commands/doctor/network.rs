@@ -13,13 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ox_admin::cluster::{AdminToken, ClusterStatus, Command, MemberDiagnostics, Response};
 use ox_client::{Client, ConnectOptions, Servers};
+use ox_cluster::survey::Transport;
 use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ClientSecurity};
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream, with_time_limit};
+use ox_command::membership::{fetch_own_config, probe_port, resolve_host};
 use ox_command::session::block_on;
-use ox_command::survey::{fetch_own_config, probe_port};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
-use ox_net::AddressFamilies;
 use ox_proto::Endpoint;
 
 use crate::ensemble::{LargeZnode, Network};
@@ -41,6 +41,8 @@ pub(super) struct TcpNetwork {
     addresses: Mutex<BTreeMap<String, Result<Vec<IpAddr>, String>>>,
     /// The ports to which a connection has timed out, so that no check waits for them again.
     silent_ports: Mutex<BTreeSet<Endpoint>>,
+    /// The same for the servers that have not answered `srvr` in time, with the error.
+    silent_servers: Mutex<BTreeMap<Endpoint, String>>,
     /// The ports that have answered a plaintext request with a TLS alert.
     tls_ports: Mutex<BTreeSet<Endpoint>>,
 }
@@ -67,6 +69,7 @@ impl TcpNetwork {
             tokens: BTreeMap::new(),
             addresses: Mutex::default(),
             silent_ports: Mutex::default(),
+            silent_servers: Mutex::default(),
             tls_ports: Mutex::default(),
         }
     }
@@ -95,33 +98,7 @@ impl TcpNetwork {
         })
     }
 
-    async fn open_session(&self, server: &Endpoint) -> io::Result<Client> {
-        let Ok(servers) = server.to_string().parse::<Servers>();
-        let session = ClientSecurity::from(self.session.clone())
-            .connect(&servers, &ConnectOptions::default())
-            .await;
-        let (client, _, _) = session.map_err(io::Error::other)?;
-        for digest in &self.digests {
-            let added = client.add_auth("digest", Some(digest.clone())).await;
-            added.map_err(io::Error::other)?;
-        }
-        Ok(client)
-    }
-}
-
-fn run<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    run_with_timeout(REQUEST_TIMEOUT, future)
-}
-
-fn run_with_timeout<T>(
-    limit: Duration,
-    future: impl Future<Output = io::Result<T>>,
-) -> io::Result<T> {
-    block_on(with_time_limit(limit, future))?
-}
-
-impl Network for TcpNetwork {
-    fn send_four_letter_word(&self, server: &Endpoint, word: &str) -> io::Result<String> {
+    fn send_word(&self, server: &Endpoint, word: &str) -> io::Result<String> {
         let mut response = vec![0; MAX_RESPONSE_BYTES];
         let mut free = response.as_mut_slice();
         let mut check_chain = false;
@@ -159,6 +136,48 @@ impl Network for TcpNetwork {
         Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
+    async fn open_session(&self, server: &Endpoint) -> io::Result<Client> {
+        let Ok(servers) = server.to_string().parse::<Servers>();
+        let session = ClientSecurity::from(self.session.clone())
+            .connect(&servers, &ConnectOptions::default())
+            .await;
+        let (client, _, _) = session.map_err(io::Error::other)?;
+        for digest in &self.digests {
+            let added = client.add_auth("digest", Some(digest.clone())).await;
+            added.map_err(io::Error::other)?;
+        }
+        Ok(client)
+    }
+}
+
+fn run<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    run_with_timeout(REQUEST_TIMEOUT, future)
+}
+
+fn run_with_timeout<T>(
+    limit: Duration,
+    future: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    block_on(with_time_limit(limit, future))?
+}
+
+impl Transport for TcpNetwork {
+    fn send_four_letter_word(&self, server: &Endpoint, word: &str) -> io::Result<String> {
+        let silent = || {
+            self.silent_servers
+                .lock()
+                .expect("the lock is never poisoned")
+        };
+        if let Some(error) = silent().get(server) {
+            return Err(io::Error::new(ErrorKind::TimedOut, error.clone()));
+        }
+        self.send_word(server, word).inspect_err(|error| {
+            if word == "srvr" && error.kind() == ErrorKind::TimedOut {
+                silent().insert(server.clone(), error.to_string());
+            }
+        })
+    }
+
     fn fetch_config(&self, server: &Endpoint) -> io::Result<String> {
         let srvr = self.send_four_letter_word(server, "srvr")?;
         run(async {
@@ -168,28 +187,7 @@ impl Network for TcpNetwork {
     }
 
     fn fetch_view(&self, server: &Endpoint) -> io::Result<ClusterStatus> {
-        let mut status: ClusterStatus = self.execute(server, &Command::Status)?;
-        if self.words.tls.is_some() {
-            // A member reports its plaintext port if it has one.
-            for member in &mut status.members {
-                member.address = None;
-            }
-        }
-        Ok(status)
-    }
-
-    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberDiagnostics>> {
-        self.execute(server, &Command::Diagnostics)
-    }
-
-    fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>> {
-        run_with_timeout(REQUEST_TIMEOUT + large_znodes::TIME_LIMIT, async {
-            let client = self.open_session(server).await?;
-            let found = large_znodes::search(&client).await;
-            let _ = client.exists(ox_server::requests::PROBE_PATH, false).await;
-            let _ = client.close().await;
-            Ok(found)
-        })
+        self.execute(server, &Command::Status)
     }
 
     fn connect(&self, to: &Endpoint) -> io::Result<()> {
@@ -216,12 +214,27 @@ impl Network for TcpNetwork {
         let lock = || self.addresses.lock().expect("the lock is never poisoned");
         let known = lock().get(host).cloned();
         let found = known.unwrap_or_else(|| {
-            let found = run(ox_net::resolve_host(host, 0, AddressFamilies::Both));
-            let found = found.map(|found| found.iter().map(|address| address.ip()).collect());
+            let found = resolve_host(host, REQUEST_TIMEOUT);
             let found = found.map_err(|error| error.to_string());
             lock().insert(host.to_owned(), found.clone());
             found
         });
         found.map_err(io::Error::other)
+    }
+}
+
+impl Network for TcpNetwork {
+    fn fetch_reports(&self, server: &Endpoint) -> io::Result<Vec<MemberDiagnostics>> {
+        self.execute(server, &Command::Diagnostics)
+    }
+
+    fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>> {
+        run_with_timeout(REQUEST_TIMEOUT + large_znodes::TIME_LIMIT, async {
+            let client = self.open_session(server).await?;
+            let found = large_znodes::search(&client).await;
+            let _ = client.exists(ox_server::requests::PROBE_PATH, false).await;
+            let _ = client.close().await;
+            Ok(found)
+        })
     }
 }

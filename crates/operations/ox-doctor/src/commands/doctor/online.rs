@@ -6,11 +6,11 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use ox_admin::cluster::AdminToken;
+use ox_admin::cluster::{AdminToken, ClusterStatus};
 use ox_cluster::fetch_refusals;
 use ox_command::access::{ClientOptions, ServerTarget, locate_client_port};
 use ox_command::target::CheckTarget;
-use ox_config::Config;
+use ox_config::{Config, ProblemKind, read_data_dir};
 use ox_proto::Endpoint;
 use ox_server::events::RefusalReason;
 use ox_toolkit::oxkeeper_process::is_draft_config;
@@ -31,11 +31,12 @@ const REFUSED_WORD_MINUTES: i64 = 60 + RECENT_MINUTES;
 
 const MAX_REFUSAL_NOTES: usize = 5;
 
+/// Returns the findings, and the statuses whose problems remain to be reported.
 pub(super) fn check_servers(
     targets: &[CheckTarget],
     options: &ClientOptions,
     now_ms: i64,
-) -> Result<DiagnosticReport, String> {
+) -> Result<(DiagnosticReport, Vec<ClusterStatus>), String> {
     let mut report = DiagnosticReport::default();
     let (mut addresses, mut configs, mut lines) = (Vec::new(), Vec::new(), None);
     for target in targets {
@@ -44,42 +45,54 @@ pub(super) fn check_servers(
             CheckTarget::Config(path, config) => {
                 lines = lines.or(config.ensemble.as_ref().map(|ensemble| &ensemble.members));
                 match locate_server(path, config, options) {
-                    Ok(at) => configs.push((path, config, at)),
+                    Ok(at) => configs.push((path, Some(config), config.data_dir.clone(), at)),
                     Err(why) => report.notes.push(describe_skipped(path, &why)),
+                }
+            }
+            // An Oxkeeper server may still be running with the file's earlier contents.
+            CheckTarget::InvalidConfig(path, errors) if path.is_file() => {
+                let mut kinds = errors.problems.iter().map(|problem| &problem.kind);
+                let lacks_id = kinds.any(|kind| matches!(kind, ProblemKind::MissingMyId(_)));
+                if let Some(data_dir) = read_data_dir(path)
+                    && (lacks_id || data_dir.join(AdminToken::FILE_NAME).exists())
+                    && let Ok((at, _)) = locate_client_port(&path.to_string_lossy(), options)
+                {
+                    configs.push((path, None, data_dir, at));
                 }
             }
             _ => {}
         }
     }
     let mut network = match (&addresses[..], &configs[..]) {
-        ([], []) => return Ok(report),
+        ([], []) => return Ok((report, Vec::new())),
         ([], [(path, ..), ..]) => match ServerTarget::from_config(&path.to_string_lossy(), options)
         {
             Ok(target) => TcpNetwork::with_settings(target.words, target.session, target.digests),
             Err(why) => {
                 report.notes.push(describe_skipped(path, &why));
-                return Ok(report);
+                return Ok((report, Vec::new()));
             }
         },
         _ => TcpNetwork::new(options)?,
     };
     let mut servers = Vec::from_iter(addresses.iter().cloned().map(NamedServer::from));
-    for (path, config, at) in &configs {
-        if let Ok(token) = AdminToken::read(&config.data_dir.join(AdminToken::FILE_NAME)) {
+    for (path, config, data_dir, at) in &configs {
+        if let Ok(token) = AdminToken::read(&data_dir.join(AdminToken::FILE_NAME)) {
             network.tokens.insert(at.clone(), token);
         }
         // The files of several hosts all lead to the same local port.
         let is_unique = configs.iter().filter(|(.., other)| other == at).count() == 1;
-        let id = config.ensemble.as_ref().map(|ensemble| ensemble.id);
+        let id = config.and_then(|config| Some(config.ensemble.as_ref()?.id));
         servers.push(NamedServer {
             at: at.clone(),
             id: id.filter(|_| is_unique),
             is_from_config: true,
-            file: is_unique
-                .then(|| FileSettings::new(path, config, is_draft_config(path, &config.data_dir))),
+            file: config
+                .filter(|_| is_unique)
+                .map(|config| FileSettings::new(path, config, is_draft_config(path, data_dir))),
         });
     }
-    check_ensemble(&servers, lines, &network, &mut report);
+    let statuses = check_ensemble(&servers, lines, &network, &mut report);
     if let Some(why) = network.describe_missing_tls(&addresses) {
         (report.findings, report.unchecked) = (Vec::new(), vec![why]);
     }
@@ -89,7 +102,7 @@ pub(super) fn check_servers(
     if addresses.is_empty() {
         report.notes.append(&mut report.unchecked);
     }
-    Ok(report)
+    Ok((report, statuses))
 }
 
 /// Reports the latest refusal of each kind and host in the members' events.

@@ -8,9 +8,9 @@ use ox_txnlog::CallerError;
 
 use crate::access::ServerTarget;
 use crate::four_letter_word::query;
+use crate::membership::config_znode::is_own_membership;
 use crate::session;
 use crate::srvr::SrvrResponse;
-use crate::survey::config_znode::is_own_membership;
 
 /// Returns the members of the ensemble that `server` belongs to, or `None` if it is standalone.
 pub fn read_membership(

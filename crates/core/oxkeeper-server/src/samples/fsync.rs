@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ox_metrics::Metrics;
 use parking_lot::Mutex;
 
 /// The number of samples kept, which cover about a minute.
@@ -10,13 +11,23 @@ const MAX_SAMPLES: usize = 13;
 
 /// The number and total duration of all log syncs so far.
 #[derive(Clone, Copy, Default)]
-pub(super) struct FsyncTotals {
-    pub(super) count: u64,
-    pub(super) micros: u64,
+pub(crate) struct FsyncTotals {
+    count: u64,
+    micros: u64,
+}
+
+impl FsyncTotals {
+    pub(crate) fn read(metrics: &Metrics) -> Self {
+        let syncs = metrics.log_sync.summary();
+        Self {
+            count: syncs.count(),
+            micros: syncs.sum(),
+        }
+    }
 }
 
 /// The latest samples, newest first.
-pub(super) struct FsyncSampler(Mutex<VecDeque<FsyncTotals>>);
+pub(crate) struct FsyncSampler(Mutex<VecDeque<FsyncTotals>>);
 
 impl Default for FsyncSampler {
     fn default() -> Self {
@@ -25,7 +36,7 @@ impl Default for FsyncSampler {
 }
 
 impl FsyncSampler {
-    pub(super) fn record(&self, totals: FsyncTotals) {
+    pub(crate) fn record(&self, totals: FsyncTotals) {
         let mut samples = self.0.lock();
         // The statistics have been reset.
         if samples.iter().any(|sample| sample.count > totals.count) {
@@ -38,7 +49,7 @@ impl FsyncSampler {
     /// Returns the mean latency since the latest sample that was followed by a sync, or `None` if
     /// there was no sync in the last minute. A longer window would hide a disk that has just
     /// become slow.
-    pub(super) fn recent_latency(&self, now: FsyncTotals) -> Option<Duration> {
+    pub(crate) fn recent_latency(&self, now: FsyncTotals) -> Option<Duration> {
         let samples = self.0.lock();
         let start = samples.iter().find(|sample| sample.count < now.count)?;
         let micros = now.micros.saturating_sub(start.micros);
