@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use compat_tests::cluster_command::wait_for_run;
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::load::{WriteLoad, assert_all_writes_present, count_acknowledged};
 use compat_tests::programs::expect_success;
@@ -17,6 +18,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         "disk_fills_with_snapshots_and_new_logs" => check_full_disk("2000", "64"),
         small_tree_does_not_fill_its_volume_with_autopurge,
         full_volume_with_nothing_to_purge_is_freed_by_a_restore,
+        disk_alarm_shows_whose_files_fill_the_volume,
+        exhausted_inodes_raise_the_disk_alarm,
     ]
 }
 
@@ -93,6 +96,36 @@ fn small_tree_does_not_fill_its_volume_with_autopurge() -> Result<(), SkipReason
         .get("/")
         .expect("the root exists");
     assert_eq!(stat.version, 2000);
+    Ok(())
+}
+
+fn disk_alarm_shows_whose_files_fill_the_volume() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let disk = Tmpfs::mount(&home.path().join("disk"), "size=40m")?;
+    let setup = setup_with_autopurge(home.path(), &disk).with_config("preAllocSize", "64");
+    let server = setup.start()?;
+    assert_eq!(rewrite_root(&mut Client::connect(server.address()), 6), 6);
+    std::fs::write(disk.path().join("neighbor"), vec![1; 36 << 20]).expect("fill the volume");
+    server.wait_for_log("MiB are free of 40 MiB, and the server's own files take 1 MiB");
+    Ok(())
+}
+
+fn exhausted_inodes_raise_the_disk_alarm() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let disk = Tmpfs::mount(&home.path().join("disk"), "size=200m,nr_inodes=100")?;
+    let _server = setup_with_autopurge(home.path(), &disk).start()?;
+    let config = home.path().join("server/zoo.cfg").display().to_string();
+    wait_for_run(&["status", &config], 0, |_| true);
+    let files = (0..).map(|number| disk.path().join(format!("empty-{number}")));
+    let files = Vec::from_iter(files.take_while(|file| std::fs::write(file, "").is_ok()));
+    wait_for_run(&["status", &config], 3, |run| {
+        run.stdout
+            .contains("disk alarm: the volume has run out of inodes")
+    });
+    for file in files {
+        std::fs::remove_file(file).expect("delete the file");
+    }
+    wait_for_run(&["status", &config], 0, |_| true);
     Ok(())
 }
 

@@ -74,5 +74,14 @@ pub(crate) fn data_above_the_memory_limit_is_loaded() -> Result<(), SkipReason> 
     assert_eq!(try_create(&mut client, "/d", 0), BAD_ARGUMENTS);
     assert_eq!(alarms.map(|name| fetch_metric(&server, name)), [1.0; 2]);
     server.wait_for_log("disk alarm raised");
+    let config = home.path().join("zoo.cfg").display().to_string();
+    let facts = ["memory alarm: the tree uses 1 MiB", "disk alarm: "];
+    for (command, code) in [
+        (["cluster", "status"], 3),
+        (["doctor", "check"], 3),
+        (["trial", "check"], 0),
+    ] {
+        compat_tests::programs::expect_exit(&[command[0], command[1], &config], code, &facts);
+    }
     Ok(())
 }

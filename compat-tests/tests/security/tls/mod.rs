@@ -46,6 +46,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         certificate_acceptance::system_cas_do_not_authenticate_clients,
         certificate_acceptance::client_address_in_the_common_name,
         verification::member_with_a_wrong_certificate_verifies_and_warns,
+        verification::rejected_member_is_degraded_whichever_member_is_asked,
         verification::member_with_a_wrong_certificate_is_rejected_until_it_is_reissued,
         "apache_with_a_shared_certificate_is_replaced_without_verification" => {
             verification::upgrade_with_a_shared_certificate(Preparation::TurnOff)

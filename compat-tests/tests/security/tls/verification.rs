@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use compat_tests::apache::ApacheVersion;
+use compat_tests::cluster_command::{NO_DISK_PROBLEMS, config_path, wait_for_run};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
@@ -97,6 +98,56 @@ pub(crate) fn member_with_a_wrong_certificate_verifies_and_warns() -> Result<(),
     ensemble.set_config_value(1, "server.1", &line);
     start(&mut ensemble)?;
     assert_eq!(admitted(), [true, false], "with a wildcard address");
+    Ok(())
+}
+
+/// The other members stop trusting one member's CA, while its quorum connections stay open.
+pub(crate) fn rejected_member_is_degraded_whichever_member_is_asked() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let pki = TestPki::new(&home.path().join("pki"))?;
+    pki.issue_certificate("retired", None, 2, &CertificateSpec::new(CA_EXTENSIONS));
+    pki.issue_certificate(
+        "stale",
+        Some("retired"),
+        3,
+        &CertificateSpec::new(LOOPBACK_SAN),
+    );
+    let mut ensemble = quorum_tls_ensemble_builder(&pki, &[ServerKind::Oxkeeper; 3])
+        .with_config(
+            KEY_STORE_LOCATION_KEY,
+            &pki.issue_leaf_certificate("member", LOOPBACK_SAN),
+        )
+        .write_configs(home.path());
+    let both = pki.read("root.crt") + &pki.read("retired.crt");
+    pki.write("trust.pem", &both);
+    ensemble.set_config_value(1, KEY_STORE_LOCATION_KEY, &pki.path("stale.pem"));
+    ensemble.set_config_value(
+        1,
+        "ssl.quorum.trustStore.location",
+        &pki.write("both.pem", &both),
+    );
+    for (key, value) in NO_DISK_PROBLEMS {
+        ensemble.set_config_on_all(key, value);
+    }
+    ensemble.start_all()?;
+    let config = |sid| config_path(ensemble.home_dir(sid));
+    wait_for_run(&["transfer-leader", &config(3), "--to", "3"], 0, |_| true);
+    wait_for_run(&["status", &config(1)], 0, |_| true);
+
+    pki.write("trust.pem", &pki.read("root.crt"));
+    for sid in [2, 3, 1] {
+        wait_for_run(&["status", &config(sid), "--json"], 3, |run| {
+            let status: serde_json::Value =
+                serde_json::from_str(&run.stdout).expect("the status is JSON");
+            let health = [0, 1, 2].map(|index| &status["members"][index]["health"]);
+            health == ["degraded", "healthy", "healthy"] && status["failures_tolerated"] == 0
+        });
+        let expected = [
+            "one more failure will lose the quorum",
+            "unreachable from member",
+        ];
+        compat_tests::programs::expect_exit(&["doctor", "check", &config(sid)], 3, &expected);
+    }
     Ok(())
 }
 

@@ -301,7 +301,7 @@ impl ClusterStatus {
             _ => Health::Unavailable,
         };
         let total = listed().count();
-        let outlook = match self.failures_tolerated {
+        let mut outlook = match self.failures_tolerated {
             Some(0) => "the quorum is lost if one more voter fails".to_owned(),
             Some(1) => "the ensemble tolerates 1 more failure".to_owned(),
             Some(count) => format!("the ensemble tolerates {count} more failures"),
@@ -311,6 +311,15 @@ impl ClusterStatus {
             None if lacks_reports => "this member can reach no quorum".to_owned(),
             None => "there is no quorum".to_owned(),
         };
+        let exiting =
+            listed().filter(|member| member.problems.contains(&Problem::UnwritableDirectory));
+        let exiting = Vec::from_iter(exiting.filter_map(|member| Some(member.id?.to_string())));
+        if !exiting.is_empty() {
+            outlook += &format!(
+                ". These members cannot write to version-2, and would exit at the next election: {}",
+                exiting.join(", ")
+            );
+        }
         self.summary = match (is_standalone, &config) {
             (true, _) => "The standalone server is serving".to_owned(),
             (false, None) => "The other members are unknown".to_owned(),

@@ -686,7 +686,7 @@ macro_rules! scenarios {
 scenarios! {
     operator_errors: 3, 4;
     lost_logs: 3, 4;
-    lost_disk: 3, 5;
+    lost_disk: 3, 4;
     two_lost_disks: 3, 5;
     migration: 2, 4;
     differing_trees: 3, 4;
