@@ -36,6 +36,10 @@ has_settings() {
   fi
 }
 
+# A check of the running server needs these to predict the effect of an edit of the files below.
+export OXKEEPER_INHERITED_JVMFLAGS="${JVMFLAGS:-}"
+export OXKEEPER_INHERITED_SERVER_JVMFLAGS="${SERVER_JVMFLAGS:-}"
+
 # Only the .deb and the .rpm have this file.
 if [ -f "$ZOOBINDIR/zkPackageEnv.sh" ]; then
   # shellcheck source=/dev/null

@@ -66,6 +66,19 @@ impl EnvFiles {
         Self::read_all(&config, Path::new("/etc"), variables)
     }
 
+    /// Returns the files that this process or its launcher has looked for.
+    pub(crate) fn list_candidates(config: &Path) -> Vec<PathBuf> {
+        let mut variables = EnvironmentVariables::default();
+        let script_dir = variables.value_or_empty("ZOOCFGDIR");
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        let mut files = Self::read_all(&config, Path::new("/etc"), &mut variables).candidates;
+        if !script_dir.is_empty() {
+            let names = EnvironmentVariables::ENV_FILE_NAMES;
+            files.extend(names.map(|name| Path::new(&script_dir).join(name)));
+        }
+        files
+    }
+
     fn read_all(config: &Path, etc: &Path, variables: &mut EnvironmentVariables) -> Self {
         let (mut files, mut script) =
             Self::read_package(config, etc, variables).unwrap_or_else(|| {
@@ -306,7 +319,7 @@ fn is_untrusted(file: &Path, config: &Path) -> bool {
         && ![Some(0), owner(config)].contains(&owner(file))
 }
 
-fn is_same_file(first: &Path, second: &Path) -> bool {
+pub(crate) fn is_same_file(first: &Path, second: &Path) -> bool {
     matches!((first.canonicalize(), second.canonicalize()), (Ok(first), Ok(second)) if first == second)
 }
 

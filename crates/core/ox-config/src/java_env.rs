@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 use std::path::Path;
 use std::str::Chars;
+use std::sync::Arc;
 
 use super::problem::{ConfigProblem, SettingOrigin};
 use super::{lint, text};
@@ -19,6 +20,8 @@ pub(crate) const UNSET_DELIMITER: char = '\0';
 /// The process environment, overlaid with the assignments read from files.
 #[derive(Clone, Default)]
 pub struct EnvironmentVariables {
+    /// The environment of another process, which replaces this one's.
+    foreign: Option<Arc<BTreeMap<String, String>>>,
     assigned: BTreeMap<String, String>,
     exported: BTreeSet<String>,
     /// Whether unset variables leave a placeholder, because the service may have a value for them.
@@ -35,6 +38,21 @@ impl EnvironmentVariables {
     /// Set by a launcher that writes the server lines again for each start, including the server's own.
     pub const WRITES_MEMBERS: &str = "OXKEEPER_LAUNCHER_WRITES_MEMBERS";
 
+    /// Creates the variables of another process.
+    pub(crate) fn of_process(environment: BTreeMap<String, String>) -> Self {
+        Self {
+            foreign: Some(Arc::new(environment)),
+            ..Self::default()
+        }
+    }
+
+    fn inherited(&self, name: &str) -> Option<String> {
+        match &self.foreign {
+            Some(environment) => environment.get(name).cloned(),
+            None => std::env::var_os(name).map(|text| text.to_string_lossy().into_owned()),
+        }
+    }
+
     /// Returns the variables with which `zkEnv.sh` would start reading the files in `dir`.
     pub(crate) fn for_script_in(&self, dir: &Path) -> Self {
         let mut script = self.clone();
@@ -48,7 +66,7 @@ impl EnvironmentVariables {
 
     /// Returns whether a program that the script starts would get the variable.
     pub(crate) fn is_exported(&self, name: &str) -> bool {
-        self.exported.contains(name) || std::env::var_os(name).is_some()
+        self.exported.contains(name) || self.inherited(name).is_some()
     }
 
     /// Overrides one variable.
@@ -95,10 +113,10 @@ impl EnvironmentVariables {
 
     /// Returns the value of a variable, or an empty string if it is unset.
     pub fn value_or_empty(&self, name: &str) -> String {
-        let from_environment =
-            || std::env::var_os(name).map(|text| text.to_string_lossy().into_owned());
         let assigned = self.assigned.get(name).cloned();
-        assigned.or_else(from_environment).unwrap_or_default()
+        assigned
+            .or_else(|| self.inherited(name))
+            .unwrap_or_default()
     }
 
     /// Returns the variables that override the process environment.
@@ -265,7 +283,7 @@ impl ScriptParser<'_> {
     fn expand(&mut self, name: &str) -> Result<String, String> {
         const MAX_EXPANDED_BYTES: usize = 16 << 20;
         let variables = &self.variables;
-        let is_set = variables.assigned.contains_key(name) || std::env::var_os(name).is_some();
+        let is_set = variables.assigned.contains_key(name) || variables.inherited(name).is_some();
         // Appending to an unset variable is the usual way to build a list of flags.
         let is_optional = name == self.target || FLAG_VARIABLES.contains(&name);
         let value = if variables.marks_unset && !is_set && !is_optional {

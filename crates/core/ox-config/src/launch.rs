@@ -3,8 +3,10 @@
 //! Invariant: the server gets every system property that a JVM would have received, with the JVM's
 //! precedence, or it does not start. Embedded servers do not use this module.
 
+mod running;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ox_platform::java::{
     JavaCommand, JvmOption, OPTION_VARIABLES, OptionError, OptionReader, OptionSource,
@@ -21,6 +23,7 @@ use crate::reader::ConfigReader;
 use crate::sources::ConfigSources;
 use crate::text::{self, TextFile};
 use crate::{keys, launcher_variables};
+use running::RunningLaunch;
 
 /// The prefixes of the properties that configure features of the JVM itself.
 const JVM_FEATURE_PREFIXES: [&str; 5] = [
@@ -56,13 +59,22 @@ pub struct Launch {
     error: Option<OptionError>,
     /// The contents of the configuration file, if it was read in advance.
     config_text: Option<TextFile>,
+    /// Present if the settings are those of another process.
+    running: Option<RunningLaunch>,
 }
 
 impl Launch {
     /// Collects the settings of `oxkeeper serve` from its arguments, this process's variables, and
     /// the environment files that belong to the configuration file.
     pub fn direct(flags: Vec<SystemProperty>, arguments: Vec<String>) -> Self {
-        let mut variables = EnvironmentVariables::default();
+        Self::with_variables(EnvironmentVariables::default(), flags, arguments)
+    }
+
+    fn with_variables(
+        mut variables: EnvironmentVariables,
+        flags: Vec<SystemProperty>,
+        arguments: Vec<String>,
+    ) -> Self {
         let mut env_files = EnvFiles::apply(&arguments, &mut variables);
         env_files.is_for_server = true;
         (env_files.unquoted).extend(find_unquoted_security_properties(&variables));
@@ -82,6 +94,7 @@ impl Launch {
             launcher_properties: launcher_variables::read(&variables),
             error,
             config_text: None,
+            running: None,
         }
     }
 
@@ -96,6 +109,7 @@ impl Launch {
             launcher_properties: launcher_variables::read(&EnvironmentVariables::default()),
             error: None,
             config_text: None,
+            running: None,
         }
     }
 
@@ -105,10 +119,22 @@ impl Launch {
         let Some(flags) = &self.direct_flags else {
             return self.clone();
         };
-        let mut next = Self::direct(flags.clone(), self.sources.arguments.clone());
+        let (flags, arguments) = (flags.clone(), self.sources.arguments.clone());
+        let mut next = match &self.running {
+            Some(running) => Self::of_running_server(running.environment.clone(), flags, arguments),
+            None => Self::direct(flags, arguments),
+        };
         next.env_files.is_for_server = self.env_files.is_for_server;
         next.config_text.clone_from(&self.config_text);
         next
+    }
+
+    /// Returns the environment files that this process or its launcher has looked for.
+    pub fn env_file_candidates(&self) -> Vec<PathBuf> {
+        match &self.sources.arguments[..] {
+            [config] => EnvFiles::list_candidates(Path::new(config)),
+            _ => Vec::new(),
+        }
     }
 
     /// Returns whether an option or a variable is involved in `problem`, as the faulty setting or as

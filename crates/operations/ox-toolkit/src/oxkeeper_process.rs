@@ -2,7 +2,11 @@
 //!
 //! Invariant: the process is identified by its lock on `dataDir`, not by its name.
 
+mod launch;
+
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -21,7 +25,9 @@ pub struct OxkeeperProcess {
     working_dir: PathBuf,
     /// The command line, without the program.
     pub arguments: Vec<String>,
-    environment: Vec<String>,
+    environment: BTreeMap<String, String>,
+    /// The paths of the open files, in the order of their descriptors.
+    open_files: Vec<PathBuf>,
 }
 
 impl OxkeeperProcess {
@@ -41,8 +47,30 @@ impl OxkeeperProcess {
     }
 
     /// Finds the server that has locked `data_dir`, which is relative to this process.
-    fn find_on(data_dir: &Path) -> Option<Self> {
-        Self::list(&data_dir.canonicalize().ok()?).next()
+    pub fn find_on(data_dir: &Path) -> Option<Self> {
+        let data_dir = data_dir.canonicalize().ok()?;
+        Self::list(&data_dir).find(|server| {
+            let mut locked = server.locked_dirs();
+            locked.any(|dir| dir.parent() == Some(&data_dir))
+        })
+    }
+
+    /// Returns whether a process that this user may not inspect has `serve` and the absolute path of
+    /// `config` on its command line.
+    pub fn is_hidden(config: &Path) -> bool {
+        let is_config = |word: &String| {
+            word.starts_with('/')
+                && file_id(word.as_ref()).is_some_and(|id| Some(id) == file_id(config))
+        };
+        let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+        processes.any(|entry| {
+            let words = read_words(&entry.path().join("cmdline")).unwrap_or_default();
+            words.get(1).is_some_and(|word| word == "serve")
+                && words.iter().all(|word| word != "--check-config")
+                && words.iter().any(is_config)
+                && fs::read_dir(entry.path().join("fd"))
+                    .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+        })
     }
 
     fn list(data_dir: &Path) -> impl Iterator<Item = Self> {
@@ -55,7 +83,9 @@ impl OxkeeperProcess {
         let mut working_dir = proc_dir.join("cwd");
         let data_dir = working_dir.join(data_dir).canonicalize().ok()?;
         let descriptors = fs::read_dir(proc_dir.join("fd")).ok()?.flatten();
-        let mut files = descriptors.filter_map(|entry| entry.path().read_link().ok());
+        let open_files =
+            Vec::from_iter(descriptors.filter_map(|entry| entry.path().read_link().ok()));
+        let mut files = open_files.iter();
         files.find(|file| is_lock_file(file) && file.starts_with(&data_dir))?;
         // A container can have another directory at the same path.
         let own = proc_dir.join("root").join(data_dir.strip_prefix("/").ok()?);
@@ -66,16 +96,14 @@ impl OxkeeperProcess {
             // The link cannot be followed once the access has ended.
             working_dir = working_dir.read_link().ok()?;
         }
-        let read_words = |name| {
-            let bytes = fs::read(proc_dir.join(name)).ok()?;
-            let text = String::from_utf8_lossy(&bytes);
-            Some(Vec::from_iter(
-                text.split_terminator('\0').map(str::to_owned),
-            ))
-        };
+        let variables = read_words(&proc_dir.join("environ"))?;
+        let variables = variables.iter().filter_map(|entry| entry.split_once('='));
         Some(Self {
-            arguments: read_words("cmdline")?.get(1..)?.to_vec(),
-            environment: read_words("environ")?,
+            arguments: read_words(&proc_dir.join("cmdline"))?.get(1..)?.to_vec(),
+            environment: variables
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            open_files,
             proc_dir,
             working_dir,
         })
@@ -118,11 +146,40 @@ impl OxkeeperProcess {
         Some(UNIX_EPOCH + boot + Duration::from_millis(ticks * TICK_MS))
     }
 
-    pub fn variable(&self, name: &str) -> String {
-        let mut entries = self.environment.iter();
-        let value = entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
-        value.unwrap_or_default().to_owned()
+    /// Returns the `version-2` directories that the server has locked: that of `dataDir`, and then any
+    /// other one of `dataLogDir`. They may have been deleted since.
+    pub fn locked_dirs(&self) -> impl Iterator<Item = &Path> {
+        let locks = self.open_files.iter().filter(|file| is_lock_file(file));
+        locks.filter_map(|file| file.parent())
     }
+
+    /// Returns the paths that may be the server's `dataDir`, whatever its configuration says by now.
+    pub fn data_dir_candidates(&self) -> Vec<PathBuf> {
+        let parent = self.locked_dirs().next().and_then(Path::parent);
+        // `version-2` may be a symbolic link. The server also keeps `dataDir` itself open.
+        let open = self
+            .open_files
+            .iter()
+            .filter(|file| file.is_absolute() && file.is_dir());
+        let dirs = parent.into_iter().chain(open.map(PathBuf::as_path));
+        dirs.map(Path::to_owned).collect()
+    }
+
+    /// Returns whether the server's loopback and wildcard addresses are not this process's.
+    pub fn has_other_network(&self) -> bool {
+        let _access = self
+            .pid()
+            .and_then(|pid| ox_platform::current().reveal_process(pid));
+        let network = |proc_dir: &Path| proc_dir.join("ns/net").read_link().ok();
+        let networks = network(&self.proc_dir).zip(network("/proc/self".as_ref()));
+        networks.is_some_and(|(other, own)| other != own)
+    }
+}
+
+fn read_words(path: &Path) -> Option<Vec<String>> {
+    let bytes = fs::read(path).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    Some(text.split_terminator('\0').map(str::to_owned).collect())
 }
 
 fn parse_pid(proc_dir: &Path) -> Option<u32> {
