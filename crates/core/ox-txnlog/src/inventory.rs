@@ -110,6 +110,15 @@ impl FileInventory<'_> {
         state.alarm.clone()
     }
 
+    /// Like [`Self::check`], but repeats the check as often as it takes to raise the alarm.
+    pub fn check_until_conclusive(self) -> Option<FileFault> {
+        let mut alarm = None;
+        for _ in 0..FAILURES_FOR_ALARM {
+            alarm = self.check();
+        }
+        alarm
+    }
+
     /// Records a new value of an epoch file. The caller must hold a [`ChangeGuard`].
     pub fn on_epoch_stored(self, kind: EpochKind, epoch: u32) {
         self.update(|files| {

@@ -56,13 +56,15 @@ pub enum QuarantineReason {
     Restore,
     /// `oxkeeper doctor repair` replaced the files.
     Doctor,
+    /// A standalone server was stopped during a files alarm, and saved the tree in its memory.
+    Memory,
     /// The files were replaced by a leader's snapshot that includes all of their transactions, or
     /// the records hold no client's write.
     Superseded,
 }
 
 impl QuarantineReason {
-    const REASON_NAMES: [(Self, &str); 9] = [
+    const REASON_NAMES: [(Self, &str); 10] = [
         (Self::Repair, "repair"),
         (Self::Partial, "partial"),
         (Self::Logs, "logs"),
@@ -71,6 +73,7 @@ impl QuarantineReason {
         (Self::Torn, "torn"),
         (Self::Restore, "restore"),
         (Self::Doctor, "doctor"),
+        (Self::Memory, "memory"),
         (Self::Superseded, "superseded"),
     ];
 }

@@ -114,6 +114,7 @@ impl Server {
     pub async fn wait_for_fatal_error(&self) -> FatalError {
         let error = self.lifecycle.wait_for_fatal_error().await;
         // The caller may exit at once.
+        self.lifecycle.wait_until_tree_is_saved().await;
         self.context.events.flush().await;
         error
     }

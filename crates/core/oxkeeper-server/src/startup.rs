@@ -404,6 +404,7 @@ impl LoadedState {
             core,
             threads: [log_thread, snapshot_thread],
             audit: None,
+            creates_dirs: context.config.tree.create_directories,
             lock: self.lock,
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! A leader first transfers its leadership. Shutdown then follows the data flow: listeners,
 //! connections, core, log thread, snapshot thread. Each stops when its input is exhausted. After a fatal error the core stops without
-//! draining its input.
+//! draining its input. Once it has stopped, a standalone server saves a tree whose files are lost.
 //!
 //! Invariant: the directory lock is held until every thread that writes to the directory has exited.
 
@@ -10,7 +10,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ox_replica::ServerMode;
 use ox_txnlog::DirLock;
@@ -27,6 +27,7 @@ use crate::events::{Event, EventKind, EventRecord};
 use crate::pipeline::transfer::transfer_leadership;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
+use crate::storage::last_copy::{SAVE_TIMEOUT, save_if_files_are_lost};
 use crate::storage::log::LogReport;
 use ox_txnlog::error_chain;
 
@@ -47,6 +48,8 @@ pub(crate) struct LifecycleSignals {
     pub(crate) reload_tls: Arc<Notify>,
     /// The first fatal error.
     failure: watch::Sender<Option<FatalError>>,
+    /// Cancelled when a shutdown no longer needs the tree in memory.
+    tree_released: CancellationToken,
     /// Cancelled when the server has released its resources.
     released: CancellationToken,
 }
@@ -80,6 +83,13 @@ impl LifecycleSignals {
                 return error.clone();
             }
             failure.changed().await.expect("self holds the sender");
+        }
+    }
+
+    /// Waits until a requested shutdown has saved the tree, if it needs to.
+    pub(crate) async fn wait_until_tree_is_saved(&self) {
+        if self.leave.is_cancelled() {
+            let _ = tokio::time::timeout(SAVE_TIMEOUT, self.tree_released.cancelled()).await;
         }
     }
 
@@ -134,6 +144,8 @@ pub(crate) struct ServerSupervisor {
     pub(crate) core: JoinHandle<()>,
     pub(crate) threads: [thread::JoinHandle<()>; 2],
     pub(crate) audit: Option<AuditWriter>,
+    /// Whether a start creates missing data directories.
+    pub(crate) creates_dirs: bool,
     pub(crate) lock: Arc<DirLock>,
 }
 
@@ -145,6 +157,7 @@ impl ServerSupervisor {
         // Wakes the waiters even if the runtime drops this task.
         let _released = lifecycle.released.clone().drop_guard();
         let _stop = lifecycle.stop.clone().drop_guard();
+        let tree_in_use = lifecycle.tree_released.clone().drop_guard();
         let has_failed = || lifecycle.failure.borrow().is_some();
         let audit = self.audit.as_ref().map(AuditWriter::audit_log_handle);
         let drain = async {
@@ -159,6 +172,7 @@ impl ServerSupervisor {
             };
             lifecycle.stop.run_until_cancelled(leave).await;
             lifecycle.stop.cancel();
+            let stopping_since = Instant::now();
             if let Some(audit) = audit.filter(|_| !has_failed()) {
                 audit.record_server_event(ServerEvent::Stopping);
             }
@@ -171,13 +185,23 @@ impl ServerSupervisor {
                 tracing::warn!("{open} connections did not close within the shutdown timeout");
             }
             drop(self.to_core);
+            stopping_since
         };
         let core = async {
-            if self.core.await.is_err_and(|error| error.is_panic()) {
+            let has_panicked = self.core.await.is_err_and(|error| error.is_panic());
+            if has_panicked {
                 lifecycle.report_fatal_error(FatalError::Panicked("the core task"), &self.events);
             }
+            has_panicked
         };
-        tokio::join!(drain, core);
+        let (stopping_since, has_panicked) = tokio::join!(drain, core);
+        let is_standalone = self.storage.settings.member.is_none();
+        if is_standalone && lifecycle.leave.is_cancelled() && !has_panicked {
+            let (storage, lock) = (Arc::clone(&self.storage), Arc::clone(&self.lock));
+            let deadline = stopping_since + SAVE_TIMEOUT;
+            save_if_files_are_lost(storage, lock, self.creates_dirs, deadline).await;
+        }
+        drop(tree_in_use);
         let (threads, audit, lock) = (self.threads, self.audit, Arc::clone(&self.lock));
         // The threads catch their own panics, so an error means that the runtime is shutting down.
         let _ = spawn_blocking(move || {

@@ -1,6 +1,7 @@
 //! The in-memory database, its directories, and the threads that persist it.
 
 pub(crate) mod foreign_server;
+pub(crate) mod last_copy;
 pub(crate) mod log;
 mod log_progress;
 mod maintenance_lock;

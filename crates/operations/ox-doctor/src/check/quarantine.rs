@@ -39,6 +39,15 @@ pub(super) fn report_quarantined_files(
             continue;
         }
         let names = Vec::from_iter(roots.iter().map(|root| shell_quote(root)));
+        if entry.reason == QuarantineReason::Memory {
+            let what = format!(
+                "the server was stopped during a files alarm, and saved its tree in {}. It may hold \
+                 writes that are missing now; the server logged how to restore it",
+                shell_quote(&entry.path())
+            );
+            warn(&entry.path(), what);
+            continue;
+        }
         let what = format!(
             "{} KiB of replaced data are quarantined in {}. To list the transactions: oxkeeper log dump {}",
             bytes.div_ceil(1024),
