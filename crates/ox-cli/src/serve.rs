@@ -36,8 +36,8 @@ pub(crate) struct ServeArgs {
     /// Set a Java system property, such as -Djute.maxbuffer=4194304
     #[arg(short = 'D', value_name = "NAME=VALUE")]
     properties: Vec<String>,
-    /// Validate the configuration and exit with 0 if it is valid, 2 if not, or 3 if the server's user
-    /// cannot use a data directory
+    /// Validate the configuration and exit with 0 if it is valid, 2 if not, or 3 if the server cannot
+    /// use its data or would lose writes
     #[arg(long)]
     check_config: bool,
     /// Quarantine corrupt data instead of refusing to start, and resynchronize from the ensemble.
@@ -61,7 +61,7 @@ impl ServeArgs {
 
     fn run(&self, launch: &Launch, exporter: Option<&Agent>, service: impl Service) -> ExitCode {
         if self.check_config {
-            check_config::run(launch, exporter, self.repair_from_peers)
+            check_config::run(launch.clone(), exporter, self.repair_from_peers)
         } else {
             run_server(launch, self.repair_from_peers, service, None)
         }

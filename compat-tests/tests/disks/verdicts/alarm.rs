@@ -268,7 +268,7 @@ fn lost_files_are_saved_despite_an_invalid_configuration() -> Result<(), SkipRea
     site.shell("rm data/version-2/snapshot.*");
     site.process().wait_for_log("files alarm raised");
     site.run(&[], "serve --check-config")
-        .expect_exit(3, &["No snapshot found"]);
+        .expect_exit(3, &["files alarm", "oxkeeper backup"]);
     site.shell("echo tickTime=2s >>conf/zoo.cfg");
     site.shell("../oxkeeper backup conf/zoo.cfg saved; ../oxkeeper backup verify saved");
     await_alarm(&mut site).expect("an alarm");

@@ -52,6 +52,7 @@ pub mod requests;
 mod resource_monitor;
 mod resources;
 mod restart_alarm;
+mod restart_monitor;
 mod rolling_file;
 mod samples;
 mod security;

@@ -1,11 +1,14 @@
 //! Checks that a start could use its directories and files.
 //!
 //! A preflight is `Launch::load`, which reads the configuration, `myid`, the key stores, the JAAS file
-//! and the keytabs, followed by [`check_files`].
+//! and the keytabs, followed by [`find_port_clash`] and [`check_files`].
 //!
 //! Invariants: nothing is changed, locked or bound. The checks apply to the
 //! user as whom the calling thread accesses files. A file that a start can do without, or can replace
 //! with a copy, is no obstacle.
+
+mod ports;
+mod running_state;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -13,18 +16,21 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ox_config::{Config, FileStamps};
-use ox_proto::Zxid;
+use ox_proto::{DataState, Zxid};
 use ox_store::DataDirInspection;
 use ox_txnlog::{
     DataDirs, DirError, DryRunDisk, IoContext as _, IoFailure, LOCK_FILE_NAME, RepairRequest,
     RepairRequestStatus, detect_missing_log, list_log_files, list_snapshot_files, logs_cover_range,
-    parse_log_name, parse_snapshot_name,
+    parse_log_name, parse_snapshot_name, read_durable_log_position,
 };
 use rustix::fs::{Access, AtFlags, CWD, access, accessat};
 use rustix::io::Errno;
 
 use crate::dry_run::dry_run_startup;
 use crate::error::ServeError;
+
+pub use ports::{find_port_clash, list_ports};
+pub use running_state::{DataDirectory, RunningState};
 
 /// Checks the directories and files that a start opens after it has loaded `config`. Adds those on which
 /// the result depends to `stamps`.
@@ -73,26 +79,43 @@ pub fn check_data_dirs(
     Ok(())
 }
 
-/// Loads the data as a start would, but only if the names of the files show that some are missing. A
-/// running server has the files alarm instead.
+/// Returns whether a start with `config` would replace unusable data with that of its peers.
+pub fn is_repair_requested(config: &Config) -> bool {
+    let request = RepairRequest::in_data_dir(&config.data_dir).status();
+    let has_request = matches!(request, RepairRequestStatus::Valid);
+    config.ensemble.is_some() && (config.repair_from_peers || has_request)
+}
+
+/// Returns whether the names and lengths of the files suggest that [`load_data`] would fail.
 ///
 /// # Errors
 /// Returns the error that would prevent the start.
-pub fn check_for_lost_files(config: &Config) -> Result<(), ServeError> {
-    let request = RepairRequest::in_data_dir(&config.data_dir).status();
-    let is_repair_requested = matches!(request, RepairRequestStatus::Valid);
-    if config.ensemble.is_some() && (config.repair_from_peers || is_repair_requested) {
-        return Ok(());
-    }
-    let (data, logs) = (&config.data_dir, &config.data_log_dir);
-    let dirs = DataDirs::open_on_disk(Arc::new(DryRunDisk), data, logs, true)?;
+pub fn may_have_lost_files(config: &Config) -> Result<bool, ServeError> {
+    let dirs = open_without_writing(config)?;
     let snapshots = list_snapshot_files(&dirs).map_err(DirError::from)?;
     let missing_log = detect_missing_log(&dirs).map_err(DirError::from)?;
+    let durable = read_durable_log_position(dirs.disk(), &dirs.log);
+    let is_shortened = durable.ok().flatten().is_some_and(|durable| {
+        let length = dirs.disk().length(&dirs.log.join(&durable.log));
+        length.is_ok_and(|length| length < durable.offset)
+    });
     // A member without its newest log starts, and recovers from the others.
-    if snapshots.is_empty() || missing_log.is_some() && config.ensemble.is_none() {
-        dry_run_startup(config, &dirs)?;
-    }
-    Ok(())
+    let needs_missing_log = missing_log.is_some() && config.ensemble.is_none();
+    Ok(snapshots.is_empty() || is_shortened || needs_missing_log)
+}
+
+/// Loads the data as a start would, and returns the state in which the server would begin.
+///
+/// # Errors
+/// Returns the error that would prevent the start.
+pub fn load_data(config: &Config) -> Result<DataState, ServeError> {
+    let started = dry_run_startup(config, &open_without_writing(config)?)?;
+    Ok(started.data.metadata.state)
+}
+
+fn open_without_writing(config: &Config) -> Result<DataDirs, DirError> {
+    let (data, logs) = (&config.data_dir, &config.data_log_dir);
+    DataDirs::open_on_disk(Arc::new(DryRunDisk), data, logs, true)
 }
 
 fn check_access(dirs: &DataDirs, stamps: &mut FileStamps) -> Result<(), IoFailure> {

@@ -21,7 +21,7 @@ use crate::health::check_disk;
 use crate::memory::spawn_memory_monitor;
 use crate::monitor_thread::MonitorThread;
 use crate::resources::MIB;
-use crate::restart_alarm::{self, WatchedLaunch, spawn_preflight_monitor};
+use crate::restart_monitor::{self, WatchedLaunch, spawn_preflight_monitor};
 use crate::samples::FsyncTotals;
 use crate::slowness::SlownessMonitor;
 
@@ -66,7 +66,7 @@ fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThr
     MonitorThread::spawn("Resource Monitor", context, move |context| {
         report_pause(&context.events, due.elapsed());
         context.events.on_tick();
-        restart_alarm::publish(context);
+        restart_monitor::publish(context);
         slowness.sample(context);
         context
             .samples

@@ -1,244 +1,193 @@
-//! Repeats the preflight while the server runs, and raises an alarm if the next start would fail.
+//! The state of the restart alarm, and its causes.
 //!
-//! Invariants: the check has a thread of its own, so a hung file delays nothing else, and it uses no
-//! network. Readers of the alarm only see the last result. The alarm changes nothing else.
+//! Invariant: readers only see the last result of the `restart_monitor`, so a hung file delays none
+//! of them.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-use std::sync::Arc;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use ox_config::{
-    Config, ConfigErrors, EnvironmentVariables, FileStamps, HostLookups, Launch, ProblemKind,
-    read_my_id,
-};
+use ox_config::Launch;
 use parking_lot::Mutex;
-use tracing::Level;
-
-use crate::context::ServerContext;
-use crate::events::{Event, EventKind};
-use crate::monitor_thread::MonitorThread;
-use crate::preflight::check_files;
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+use serde::{Deserialize, Serialize};
 
 /// How long a failure must last. A renewal may replace two files a few seconds apart.
-const GRACE_PERIOD: Duration = Duration::from_secs(15);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(15);
+
+/// A reason why the next start of a running server would fail, or would not continue with its data.
+/// The texts name files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum RestartObstacle {
+    /// A file system does not respond.
+    Hung,
+    /// The configuration, or a file that it names, cannot be loaded.
+    InvalidConfig {
+        cause: String,
+        remedy: Option<RestartRemedy>,
+    },
+    /// A data directory, or a file in it, cannot be read or written.
+    InaccessibleData {
+        cause: String,
+        remedy: Option<RestartRemedy>,
+    },
+    /// A data directory is missing, or has files that prevent a start.
+    InvalidData { cause: String },
+    /// The audit log or the backup of the configuration cannot be written.
+    UnwritableFile {
+        cause: String,
+        remedy: Option<RestartRemedy>,
+    },
+    UnreadableEnvFile {
+        path: String,
+        cause: String,
+        remedy: Option<RestartRemedy>,
+    },
+    /// Two of the server's own listeners have the same port.
+    PortClash {
+        port: u16,
+        first: String,
+        second: String,
+    },
+    /// The server has rejected the TLS stores that the next start would load.
+    RejectedRenewal { rejection: String },
+    /// The running `QuorumServer` accepts the current `QuorumLearner`, but not the next one.
+    RejectedLearner,
+    OtherDirectory {
+        key: String,
+        running: String,
+        next: String,
+    },
+    /// The member with this ID would start standalone.
+    Standalone { id: i64 },
+    OtherId {
+        path: String,
+        running: i64,
+        next: i64,
+    },
+    /// The tree has TTL nodes, which the next start would not load.
+    TtlNodes,
+}
+
+/// A difference between the running process and the next one, which may remove an obstacle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestartRemedy {
+    NewOptions,
+    NewGroups,
+}
+
+impl fmt::Display for RestartObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const FAILS: &str = "the next start would fail";
+        let hint = |remedy: &Option<RestartRemedy>| match remedy {
+            Some(RestartRemedy::NewOptions) => {
+                ". This check uses the options and environment that the server was started with, so \
+                 a restart with new options may work"
+            }
+            Some(RestartRemedy::NewGroups) => {
+                ". This check uses the groups that the server was started with, so a restart may \
+                 work if its user has joined a new group"
+            }
+            None => "",
+        };
+        match self {
+            Self::Hung => write!(
+                f,
+                "reading the files that the next start needs has taken over {} s",
+                GRACE_PERIOD.as_secs()
+            ),
+            Self::InvalidConfig { cause, remedy }
+            | Self::InaccessibleData { cause, remedy }
+            | Self::UnwritableFile { cause, remedy } => {
+                write!(f, "{FAILS}: {cause}{}", hint(remedy))
+            }
+            Self::InvalidData { cause } => write!(f, "{FAILS}: {cause}"),
+            Self::UnreadableEnvFile {
+                path,
+                cause,
+                remedy,
+            } => write!(f, "{FAILS}: cannot read {path}: {cause}{}", hint(remedy)),
+            Self::PortClash {
+                port,
+                first,
+                second,
+            } => write!(
+                f,
+                "{FAILS}: the {second} {port} is configured twice; it is also the {first}"
+            ),
+            Self::RejectedRenewal { rejection } => {
+                write!(f, "the next start would load {rejection}")
+            }
+            Self::RejectedLearner => f.write_str(
+                "the next start would use QuorumLearner credentials that the running QuorumServer \
+                 rejects, so the other members would probably reject them too",
+            ),
+            Self::OtherDirectory { key, running, next } => write!(
+                f,
+                "the next start would use another {key}: {next} instead of {running}"
+            ),
+            Self::Standalone { id } => write!(
+                f,
+                "the next start would be standalone instead of member {id}: the configuration lists \
+                 no ensemble"
+            ),
+            Self::OtherId {
+                path,
+                running,
+                next,
+            } => write!(
+                f,
+                "the next start would use another myid: {path} has {next} instead of {running}"
+            ),
+            Self::TtlNodes => write!(
+                f,
+                "{FAILS}: there are TTL nodes, but extendedTypesEnabled is no longer true"
+            ),
+        }
+    }
+}
 
 /// The result of the latest checks.
 #[derive(Default)]
-pub struct RestartAlarm(Mutex<AlarmState>);
+pub struct RestartAlarm {
+    pub(crate) state: Mutex<AlarmState>,
+    /// Unset if the next start is assumed to have the same configuration.
+    pub(crate) start: OnceLock<RecordedStart>,
+}
+
+/// How the server was started.
+pub(crate) struct RecordedStart {
+    pub(crate) launch: Launch,
+    /// The environment files that were readable. A launcher may have read others as root.
+    pub(crate) env_files: Vec<PathBuf>,
+}
 
 #[derive(Default)]
-struct AlarmState {
-    problem: Option<String>,
+pub(crate) struct AlarmState {
+    pub(crate) problem: Option<RestartObstacle>,
     /// When the running check began.
-    checking_since: Option<Instant>,
+    pub(crate) checking_since: Option<Instant>,
     /// The problem that was last logged.
-    reported: Option<String>,
+    pub(crate) reported: Option<RestartObstacle>,
     /// Why the server does not use the TLS stores that the next start would load.
-    rejected_renewal: Option<String>,
+    pub(crate) rejected_renewal: Option<String>,
 }
 
 impl RestartAlarm {
     /// Records whether a renewal is being rejected, which the next check takes into account.
     pub(crate) fn set_rejected_renewal(&self, rejection: Option<String>) {
-        self.0.lock().rejected_renewal = rejection;
+        self.state.lock().rejected_renewal = rejection;
     }
 
-    /// Returns why the alarm is raised, if it is. The text names files.
-    pub fn problem(&self) -> Option<String> {
-        let state = self.0.lock();
+    /// Returns why the alarm is raised, if it is.
+    pub fn problem(&self) -> Option<RestartObstacle> {
+        let state = self.state.lock();
         let is_hung = |since: Instant| since.elapsed() >= GRACE_PERIOD;
         if state.checking_since.is_some_and(is_hung) {
-            let seconds = GRACE_PERIOD.as_secs();
-            return Some(format!(
-                "reading the files that the next start needs has taken over {seconds} s"
-            ));
+            return Some(RestartObstacle::Hung);
         }
         state.problem.clone()
     }
-}
-
-/// Updates the metric, and logs a change. Another thread calls this, because the check may hang.
-pub(crate) fn publish(context: &ServerContext) {
-    let problem = context.restart_alarm.problem();
-    let gauge = &context.metrics.ext_restart_alarm;
-    gauge.set(Some(problem.is_some().into()));
-    let reported = std::mem::replace(
-        &mut context.restart_alarm.0.lock().reported,
-        problem.clone(),
-    );
-    let (level, message) = match problem {
-        _ if problem == reported => return,
-        Some(problem) => (
-            Level::ERROR,
-            format!("restart alarm raised: {problem} (oxkeeper doctor explain START-1)"),
-        ),
-        None => (Level::INFO, "restart alarm cleared".to_owned()),
-    };
-    let event = Event::new(EventKind::Alarm, message);
-    context.events.emit(level, event);
-}
-
-/// How a server was started, and the files that its configuration came from.
-pub(crate) struct WatchedLaunch {
-    pub(crate) launch: Launch,
-    pub(crate) files: FileStamps,
-}
-
-/// Starts the checks. Without `launch`, the next start is assumed to have the same configuration.
-pub(crate) fn spawn_preflight_monitor(
-    context: &Arc<ServerContext>,
-    launch: Option<WatchedLaunch>,
-) -> io::Result<MonitorThread> {
-    let mut monitor = PreflightMonitor {
-        launch,
-        next: Ok(context.config.clone()),
-        loaded_at: Instant::now(),
-        passed_with: None,
-        failing_since: None,
-    };
-    MonitorThread::spawn("Preflight", context, move |context| {
-        let state = &context.restart_alarm.0;
-        state.lock().checking_since = Some(Instant::now());
-        let outcome = monitor.check(context);
-        // Without a free descriptor, a failure says nothing about the files.
-        let is_conclusive = outcome.is_ok() || File::open("/dev/null").is_ok();
-        let mut state = state.lock();
-        state.checking_since = None;
-        if is_conclusive {
-            state.problem = monitor.confirm(outcome);
-        }
-        CHECK_INTERVAL
-    })
-}
-
-struct PreflightMonitor {
-    launch: Option<WatchedLaunch>,
-    /// The configuration of the next start, or why it cannot be loaded.
-    next: Result<Config, String>,
-    loaded_at: Instant,
-    /// The files with which the last check has passed.
-    passed_with: Option<FileStamps>,
-    failing_since: Option<Instant>,
-}
-
-impl PreflightMonitor {
-    /// Repeats the parts of the preflight whose files have changed, or that have failed.
-    fn check(&mut self, context: &ServerContext) -> Result<(), String> {
-        // Opening a key store can take a second, so a failure is retried rarely.
-        let is_retry_due = self.next.is_err() && self.loaded_at.elapsed() >= GRACE_PERIOD;
-        if let Some(watched) = &mut self.launch
-            && (is_retry_due || watched.files.has_changed())
-        {
-            self.loaded_at = Instant::now();
-            self.next = watched.load(&context.config);
-            self.passed_with = None;
-        }
-        let next = self.next.as_ref().map_err(String::clone)?;
-        compare_with_running(context, next)?;
-        if self
-            .passed_with
-            .as_ref()
-            .is_none_or(FileStamps::has_changed)
-        {
-            self.passed_with = None;
-            let mut files = FileStamps::default();
-            check_files(next, &mut files).map_err(|error| {
-                format!("the next start would fail: {}", error.describe_cause())
-            })?;
-            self.passed_with = Some(files);
-        }
-        match &context.restart_alarm.0.lock().rejected_renewal {
-            Some(rejection) => Err(format!("the next start would load {rejection}")),
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the problem of a check if the checks have been failing for the grace period.
-    fn confirm(&mut self, outcome: Result<(), String>) -> Option<String> {
-        let Err(problem) = outcome else {
-            self.failing_since = None;
-            return None;
-        };
-        let since = self.failing_since.get_or_insert_with(Instant::now);
-        (since.elapsed() >= GRACE_PERIOD).then_some(problem)
-    }
-}
-
-impl WatchedLaunch {
-    fn load(&mut self, running: &Config) -> Result<Config, String> {
-        let launch = self.launch.repeat();
-        let (loaded, files) = launch.load_with_stamps(HostLookups::Disabled);
-        self.files = files;
-        if let Err(errors) = &loaded
-            && is_only_unlisted(errors, running)
-            && std::env::var_os(EnvironmentVariables::WRITES_MEMBERS).is_some()
-        {
-            return Ok(running.clone());
-        }
-        loaded.map_err(|errors| {
-            let problem = &errors.problems[0];
-            let caveat = if launch.has_option_for(problem) {
-                ". This check uses the options and environment that the server was started with, \
-                 so a restart with new options may work"
-            } else {
-                ""
-            };
-            format!("the next start would fail: {problem}{caveat}")
-        })
-    }
-}
-
-/// Returns whether the only error is that no server line has the running member's ID. A reconfiguration
-/// writes such a file while the member is joining or leaving.
-fn is_only_unlisted(errors: &ConfigErrors, running: &Config) -> bool {
-    let mut problems = errors.problems.iter();
-    let own = running.ensemble.as_ref().map(|ensemble| ensemble.id);
-    problems.all(|problem| problem.kind == ProblemKind::MyId)
-        && own.is_some_and(|own| read_my_id(&running.data_dir) == Some(own))
-}
-
-/// Checks that the next start continues with this server's data and identity.
-fn compare_with_running(context: &ServerContext, next: &Config) -> Result<(), String> {
-    let running = &context.config;
-    for (key, running, next) in [
-        ("dataDir", &running.data_dir, &next.data_dir),
-        ("dataLogDir", &running.data_log_dir, &next.data_log_dir),
-    ] {
-        if running != next && !is_same_dir(running, next) {
-            let (running, next) = (running.display(), next.display());
-            return Err(format!(
-                "the next start would use another {key}: {next} instead of {running}"
-            ));
-        }
-    }
-    let id = |config: &Config| config.ensemble.as_ref().map(|ensemble| ensemble.id.0);
-    match (id(running), id(next)) {
-        (Some(own), None) => Err(format!(
-            "the next start would be standalone instead of member {own}: the configuration lists no ensemble"
-        )),
-        (Some(own), Some(other)) if own != other => Err(format!(
-            "the next start would use another myid: {} has {other} instead of {own}",
-            next.data_dir.join("myid").display()
-        )),
-        _ if running.tree.extended_types && !next.tree.extended_types && has_ttl_nodes(context) => {
-            let cause = "there are TTL nodes, but extendedTypesEnabled is no longer true";
-            Err(format!("the next start would fail: {cause}"))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn has_ttl_nodes(context: &ServerContext) -> bool {
-    let database = context.storage.database.read();
-    database.tree.ttl_nodes(0).next().is_some()
-}
-
-fn is_same_dir(first: &Path, second: &Path) -> bool {
-    let id = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
-    id(first).is_some_and(|first| Some(first) == id(second))
 }

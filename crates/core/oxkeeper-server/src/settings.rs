@@ -50,7 +50,7 @@ pub(crate) fn store_settings(config: &Config, hash_seed: u64) -> StoreSettings {
             SnapshotCompression::Snappy => ox_txnlog::SnapshotCompression::Snappy,
         },
         tree: TreeOptions {
-            extended_types: config.tree.extended_types || may_receive_ttl_nodes(config),
+            extended_types: loads_ttl_nodes(config),
             emulate_353_ttl: config.tree.extended_types && config.tree.emulate_353_ttl,
             digest: config.tree.digest,
         },
@@ -73,6 +73,11 @@ pub(crate) fn store_settings(config: &Config, hash_seed: u64) -> StoreSettings {
         hash_seed,
         now_ms: jiff::Timestamp::now().as_millisecond(),
     }
+}
+
+/// Returns whether a start with `config` accepts data that has TTL nodes.
+pub(crate) fn loads_ttl_nodes(config: &Config) -> bool {
+    config.tree.extended_types || may_receive_ttl_nodes(config)
 }
 
 /// Returns the sizes of the steps of large operations.

@@ -165,6 +165,10 @@ impl Target {
         }
     }
 
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
     /// Adds a token to the other credentials, for a server that it may not belong to.
     pub fn with_token(mut self, token: Option<AdminToken>) -> Self {
         self.credentials.token = token;

@@ -1,149 +1,296 @@
-//! Runs the server's preflight as the server's user.
+//! Predicts the next start of a server, for `serve --check-config` and the doctor.
 //!
-//! Invariant: an obstacle for a user who is only assumed to be the server's is a warning.
+//! This binary checks the configuration. A running Oxkeeper is asked what only it knows, and an error
+//! from either side refuses.
+//!
+//! Invariant: unless the next start has other options than the running server, file access is left to
+//! that server, so that the caller's directory and privileges cause no error.
+
+mod access;
+mod data;
+mod obstacle;
+mod running_server;
+mod verdict;
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use ox_command::target::ServerDirs;
-use ox_config::{Config, FileStamps, Launch};
-use ox_server::ServeError;
-use ox_server::preflight::{check_data_dirs, check_files};
-use ox_toolkit::apache_process::find_apache_process;
-use ox_toolkit::oxkeeper_process::{OxkeeperProcess, is_draft_config};
+use ox_config::{Config, ConfigErrors, Launch, WarningKind};
+use ox_server::health::Problem;
+use ox_server::preflight::find_port_clash;
+use ox_server::service::{NextStartReport, RestartObstacle};
+use ox_toolkit::apache_process::{find_apache_log_dir, find_apache_server};
+use ox_toolkit::oxkeeper_process::OxkeeperProcess;
 
-use crate::finding::{Finding, Severity};
-use crate::startup_errors::{config_fault_id, fault_id};
+use crate::id::Id;
+use access::{ROOT, config_file, describe_server_user, find_server_pid};
+use running_server::{Answer, RunningServer};
 
-const ROOT: u32 = 0;
+pub(crate) use access::check_dirs_as_owner;
+pub use access::{check_as_caller, check_as_server};
+pub(crate) use obstacle::EXIT_CONFIG;
+pub use obstacle::Obstacle;
+pub use verdict::{Caller, Verdict};
 
-/// A reason why a start would fail.
-pub struct Obstacle {
-    pub finding: Finding,
-    /// The exit code of `serve --check-config`, if the finding is a problem.
-    pub exit_code: u8,
+/// The settings of the next start, and what keeps it from working.
+pub struct NextStart {
+    pub launch: Launch,
+    /// The errors exclude files that only the caller cannot read, so there may be none.
+    pub config: Result<Config, ConfigErrors>,
+    /// The running server's working directory, if `launch` was taken from its process.
+    pub working_dir: Option<PathBuf>,
+    pub verdict: Verdict,
 }
 
-impl From<ServeError> for Obstacle {
-    fn from(error: ServeError) -> Self {
-        let is_config = matches!(
-            error,
-            ServeError::Backup { .. } | ServeError::AuditLog { .. }
-        );
-        Self {
-            finding: Finding::new_problem(fault_id(&error), error.describe_cause()),
-            exit_code: if is_config { 2 } else { 3 },
-        }
-    }
-}
-
-/// Returns the first obstacle that this thread's user would meet in the files of `config`.
-pub fn check_as_caller(config: &Config) -> Option<Obstacle> {
-    let checked = check_files(config, &mut FileStamps::default());
-    checked.err().map(Obstacle::from)
-}
-
-/// Repeats the preflight as the running server's user, or else as the owner of `dataDir`. `config` is
-/// what the caller has loaded from `launch`. Only root can check for another user.
-///
-/// # Errors
-/// Returns a description of what was not checked, if this process cannot act as that user.
-pub fn check_as_server(launch: &Launch, config: &Config) -> Result<Vec<Obstacle>, String> {
-    let path = config_file(launch);
-    let pid = find_server_pid(launch);
-    let is_draft = path.is_some_and(|path| is_draft_config(path, &config.data_dir));
-    if pid.is_some() && config.data_dir.is_relative() && !config.data_dir.exists() {
-        return Err(
-            "file permissions were not checked, because dataDir is a relative path; run \
-                    this check in the server's working directory"
-                .to_owned(),
-        );
-    }
-    // A pipe can be read only once.
-    let can_reload = path.is_some();
-    let mut launch = launch.clone();
-    // The server never opens a draft, so its user needs no access to it, or to its directory.
-    if is_draft {
-        launch.preload_config_file();
-    }
-    let load = || {
-        if can_reload {
-            launch.repeat().load()
-        } else {
-            Ok(config.clone())
-        }
-    };
-    as_server_user(pid, &config.data_dir, || match load() {
-        Ok(mut config) => {
-            if is_draft && let Some(ensemble) = &mut config.ensemble {
-                ensemble.reconfig = None;
+/// Checks the next start. Unless `launch` has options or names a draft, those of the running server
+/// replace it, and this process is in that server's working directory until the check ends.
+pub fn check_next_start(mut launch: Launch, repair_from_peers: bool, caller: Caller) -> NextStart {
+    let path = config_file(&launch).and_then(|path| std::path::absolute(path).ok());
+    let process = path.as_deref().and_then(OxkeeperProcess::find_started_with);
+    let has_no_options =
+        path.is_some() && caller != Caller::RestartScript && !launch.has_explicit_options();
+    let mut verdict = Verdict::default();
+    let mut entered = None;
+    if has_no_options && let Some((process, path)) = process.as_ref().zip(path.as_ref()) {
+        entered = Some(EnteredDirectory::enter(&process.working_dir()));
+        match process.to_launch(path.to_string_lossy().into_owned()) {
+            Ok(adopted) => {
+                launch = adopted;
+                // The server has applied its JMX exporter, and has logged any other agent.
+                launch
+                    .options
+                    .retain(|option| !option.text.starts_with("-javaagent:"));
             }
-            Vec::from_iter(check_as_caller(&config))
+            Err(error) => {
+                let what = Launch::describe_error(error).to_string();
+                let obstacle = Obstacle::new(Id::Cfg2, what, EXIT_CONFIG);
+                verdict.obstacles.push(obstacle);
+                launch = Launch::direct(Vec::new(), vec![path.to_string_lossy().into_owned()]);
+            }
         }
-        Err(errors) => {
-            let id = config_fault_id(&errors);
-            let to_obstacle = |problem: String| Obstacle {
-                finding: Finding::new_problem(id, problem),
-                exit_code: 2,
-            };
-            let problems = errors.problems.iter().map(ToString::to_string);
-            problems.map(to_obstacle).collect()
+    }
+    let mut config = launch.load();
+    let data_dir = match &mut config {
+        Ok(config) => {
+            config.repair_from_peers = repair_from_peers;
+            let clash = find_port_clash(config);
+            verdict.obstacles.extend(clash.as_ref().map(Obstacle::from));
+            Some(config.data_dir.clone())
         }
-    })
-}
-
-/// Returns the process of the Apache or Oxkeeper server that runs with the configuration file of `launch`.
-pub fn find_server_pid(launch: &Launch) -> Option<u32> {
-    let path = config_file(launch)?;
-    if let Some(apache) = find_apache_process(path) {
-        return Some(apache.pid);
-    }
-    let oxkeeper = OxkeeperProcess::find(path).or_else(|| OxkeeperProcess::find_started_with(path));
-    oxkeeper?.pid()
-}
-
-fn config_file(launch: &Launch) -> Option<&Path> {
-    match &launch.sources.arguments[..] {
-        [path] => Some(Path::new(path)).filter(|path| path.is_file()),
-        _ => None,
-    }
-}
-
-/// Like [`check_as_server`], for directories without a configuration.
-pub(crate) fn check_dirs_as_owner(dirs: &ServerDirs) -> Result<Vec<Obstacle>, String> {
-    as_server_user(None, &dirs.data_dir, || {
-        let stamps = &mut FileStamps::default();
-        let checked = check_data_dirs(&dirs.data_dir, &dirs.data_log_dir, true, stamps);
-        Vec::from_iter(checked.err().map(Obstacle::from))
-    })
-}
-
-fn as_server_user(
-    pid: Option<u32>,
-    data_dir: &Path,
-    check: impl FnOnce() -> Vec<Obstacle>,
-) -> Result<Vec<Obstacle>, String> {
-    let platform = ox_platform::current();
-    let owner = data_dir.metadata().ok().map(|dir| dir.uid());
-    let identity = match pid {
-        Some(pid) => Some(platform.access_files_as(pid)),
-        None if owner.is_none_or(|owner| owner == platform.file_user()) => None,
-        None => Some(platform.access_files_as_owner(data_dir)),
+        Err(_) => path.as_deref().and_then(ox_config::read_data_dir),
     };
-    let _identity = identity.transpose().map_err(|error| {
-        format!("file permissions were not checked as the server's user: {error}")
-    })?;
-    let (user, mut obstacles) = (platform.file_user(), check());
-    for Obstacle { finding, .. } in &mut obstacles {
-        if pid.is_none() {
-            finding.severity = Severity::Warning;
-            finding.what += &format!(
-                " (assuming that the server runs as user {user}, who owns {})",
-                data_dir.display()
-            );
-        } else if user != ROOT {
-            finding.what += &format!(" (checked as user {user}, who runs the server)");
+    let server = RunningServer::ask(process, &launch, data_dir.as_deref());
+    let is_third_user = |server: &RunningServer| {
+        let user = ox_platform::current().file_user();
+        let owner = data_dir.as_ref().and_then(|dir| dir.metadata().ok());
+        server.process.is_none() && user != ROOT && owner.is_none_or(|dir| dir.uid() != user)
+    };
+    let has_same_options = has_no_options
+        && !launch.has_new_properties()
+        && (entered.is_some() || server.as_ref().is_some_and(is_third_user));
+    let mut check = Check {
+        launch: &launch,
+        caller,
+        has_same_launcher: entered.is_some(),
+        has_same_options,
+        verdict,
+    };
+    match (&server, &config) {
+        (Some(server), _) => check.check_running(server, &mut config),
+        (None, Ok(config)) => check.check_without_oxkeeper(config),
+        (None, Err(_)) => {}
+    }
+    let verdict = check.verdict;
+    NextStart {
+        launch,
+        config,
+        working_dir: entered.as_ref().map(|entered| entered.current.clone()),
+        verdict,
+    }
+}
+
+struct Check<'a> {
+    launch: &'a Launch,
+    caller: Caller,
+    /// Whether the next start has the launcher and the user of the running server.
+    has_same_launcher: bool,
+    /// Whether the next start has the options and the user of the running server.
+    has_same_options: bool,
+    verdict: Verdict,
+}
+
+impl Check<'_> {
+    /// Checks the start of a server that is stopped, or that runs Apache ZooKeeper.
+    fn check_without_oxkeeper(&mut self, next: &Config) {
+        let is_standalone = next.ensemble.is_none();
+        let log_dir = config_file(self.launch).and_then(find_apache_log_dir);
+        if let Some(log_dir) = log_dir.filter(|_| is_standalone) {
+            data::check_apache(&log_dir, next, &mut self.verdict);
+        }
+        self.check_access(next);
+        // The script starts a stopped server anyway, which then reports its own errors.
+        let is_thorough = self.caller == Caller::CheckConfig
+            && is_standalone
+            && find_apache_server(&next.data_dir).is_none();
+        if self.caller != Caller::Doctor && !self.verdict.has_error() {
+            let obstacle = data::check_stored(next, is_thorough, &mut self.verdict);
+            self.verdict.obstacles.extend(obstacle);
         }
     }
-    Ok(obstacles)
+
+    fn check_running(&mut self, server: &RunningServer, config: &mut Result<Config, ConfigErrors>) {
+        self.verdict.is_running = true;
+        self.verdict.pid = server.pid();
+        let has_answered = !matches!(server.answer, Answer::Silent(_));
+        let is_left_to_server = self.has_same_options && has_answered;
+        if is_left_to_server && let Err(errors) = config {
+            let denied = errors
+                .problems
+                .extract_if(.., |problem| problem.is_permission_denied());
+            self.verdict.unchecked.extend(denied.map(|problem| {
+                format!("the configuration was not checked as this user: {problem}")
+            }));
+        }
+        let next = config.as_ref().ok();
+        data::check_running(server, next, self.caller, &mut self.verdict);
+        let is_invalid = config
+            .as_ref()
+            .is_err_and(|errors| !errors.problems.is_empty());
+        let mut has_unexplained_alarm = false;
+        match &server.answer {
+            Answer::Report(report) => {
+                if !is_left_to_server && let Some(next) = next {
+                    self.check_access(next);
+                }
+                return self.add_own_preflight(report, next, is_invalid);
+            }
+            Answer::Alarms(own) => {
+                let mut problems = own.problems.iter();
+                let alarm = problems.find(|problem| matches!(problem, Problem::Restart { .. }));
+                if !is_invalid && let Some(alarm) = alarm.map(Problem::describe_facts) {
+                    has_unexplained_alarm = true;
+                    self.add_from_server(Obstacle::new(Id::Start1, alarm, EXIT_CONFIG));
+                }
+            }
+            Answer::Silent(reason) => self.verdict.silence = Some(reason.clone()),
+        }
+        let Some(next) = next else { return };
+        let known = self.verdict.obstacles.len();
+        self.check_access(next);
+        if is_left_to_server {
+            // The alarm follows a change by several seconds, but is the better judge.
+            let found = self.verdict.obstacles.split_off(known).into_iter();
+            self.verdict
+                .obstacles
+                .extend(found.map(Obstacle::into_warning));
+        }
+        let is_decided = self.verdict.has_error() || self.verdict.rescue.is_some();
+        if self.caller != Caller::Doctor && !is_decided && check_as_caller(next).is_none() {
+            // The alarm's cause may be TTL nodes.
+            let is_thorough = has_unexplained_alarm && next.ensemble.is_none();
+            if let Some(obstacle) = data::check_stored(next, is_thorough, &mut self.verdict) {
+                if obstacle.finding.is_data_loss() {
+                    self.verdict.rescue = Some(data::GENERAL_RESCUE.to_owned());
+                }
+                self.verdict.obstacles.push(obstacle);
+            }
+        }
+    }
+
+    /// Adds the result of the server's own preflight, unless this side has judged the same thing.
+    fn add_own_preflight(
+        &mut self,
+        report: &NextStartReport,
+        next: Option<&Config>,
+        is_invalid: bool,
+    ) {
+        let Some(found) = &report.obstacle else {
+            return;
+        };
+        let mut obstacle = Obstacle::from(found);
+        match found {
+            RestartObstacle::InvalidConfig { .. } if is_invalid => return,
+            RestartObstacle::PortClash { .. } if next.is_some() => return,
+            // New options do not help if they name the rejected certificate too.
+            RestartObstacle::RejectedRenewal { .. }
+                if next.is_some_and(has_faulty_quorum_certificate) =>
+            {
+                return self.verdict.obstacles.push(obstacle);
+            }
+            // The new options are in the file that cannot be read.
+            RestartObstacle::UnreadableEnvFile { .. } if self.has_same_launcher => {
+                return self.verdict.obstacles.push(obstacle);
+            }
+            RestartObstacle::InaccessibleData { .. } | RestartObstacle::UnwritableFile { .. } => {
+                obstacle.finding.what += &describe_server_user(report.user);
+            }
+            _ => {}
+        }
+        self.add_from_server(obstacle);
+    }
+
+    /// Adds an obstacle that the server has found with its own options and user.
+    fn add_from_server(&mut self, mut obstacle: Obstacle) {
+        if self.has_same_options {
+            self.verdict.obstacles.push(obstacle);
+        } else if !self.verdict.has_error() {
+            let what = &mut obstacle.finding.what;
+            *what = format!("the running server reports that {what}");
+            self.verdict.obstacles.push(obstacle.into_warning());
+        }
+    }
+
+    /// Checks the files without the server's help.
+    fn check_access(&mut self, next: &Config) {
+        if self.caller != Caller::Doctor && !self.has_same_options {
+            if let Some(obstacle) = check_as_caller(next) {
+                return self.verdict.obstacles.push(obstacle);
+            }
+            if self.caller == Caller::RestartScript || ox_platform::current().file_user() != ROOT {
+                return;
+            }
+            if find_server_pid(self.launch).is_none() {
+                let owner = next.data_dir.metadata().map_or(ROOT, |dir| dir.uid());
+                self.verdict.assumed_user = Some(owner);
+            }
+        }
+        match check_as_server(self.launch, next) {
+            Ok(obstacles) => self.verdict.obstacles.extend(obstacles),
+            Err(unchecked) => self.verdict.unchecked.push(unchecked),
+        }
+    }
+}
+
+fn has_faulty_quorum_certificate(config: &Config) -> bool {
+    config.warnings.iter().any(|warning| {
+        matches!(
+            warning.kind,
+            WarningKind::Certificate | WarningKind::WrongHost
+        ) && warning.key.contains("ssl.quorum.keyStore.")
+    })
+}
+
+/// Changes the working directory of this process until it is dropped.
+struct EnteredDirectory {
+    previous: Option<PathBuf>,
+    current: PathBuf,
+}
+
+impl EnteredDirectory {
+    fn enter(dir: &Path) -> Self {
+        let previous = std::env::current_dir().ok();
+        // A server whose user may not enter its directory has no relative path.
+        let _ = std::env::set_current_dir(dir);
+        Self {
+            previous,
+            current: dir.canonicalize().unwrap_or_else(|_| dir.to_owned()),
+        }
+    }
+}
+
+impl Drop for EnteredDirectory {
+    fn drop(&mut self) {
+        // The same holds for the caller.
+        let _ = self.previous.as_ref().map(std::env::set_current_dir);
+    }
 }

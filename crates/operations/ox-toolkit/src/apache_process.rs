@@ -47,6 +47,16 @@ pub fn find_apache_process(config: &Path) -> Option<JavaProcess> {
     })
 }
 
+/// Returns the `version-2` directory in which the Apache server that was started with `config` has a
+/// log open.
+pub fn find_apache_log_dir(config: &Path) -> Option<PathBuf> {
+    let process = find_apache_process(config).filter(|found| was_started_with(found, config))?;
+    let log = process.writable_files.iter().find(|file| is_log(file))?;
+    let dir = log.parent()?;
+    // A container's paths mean nothing here.
+    (file_id(dir) == file_id(&process.resolve(dir))).then(|| dir.to_owned())
+}
+
 /// Returns whether a JVM is HBase's server, and listens on the `clientPort` in `config`. It has no
 /// `zoo.cfg`, and no open log while it is idle.
 fn is_hbase_server_on_client_port(process: &JavaProcess, config: &Path) -> bool {

@@ -1,101 +1,102 @@
 //! `oxkeeper serve --check-config`: runs the preflight, and prints its result.
 
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt as _;
 use std::process::ExitCode;
 
 use ox_command::membership::describe_missing_client_ports;
 use ox_command::text::{escape_for_display, format_count};
 use ox_config::{Config, Launch};
-use ox_doctor::Severity;
-use ox_doctor::preflight::{Obstacle, check_as_caller, check_as_server, find_server_pid};
+use ox_doctor::preflight::{Caller, NextStart, check_next_start};
 use ox_exporter::Agent;
-use ox_server::preflight::check_for_lost_files;
 
 /// Set by `zkServer.sh restart`, whose own user runs the next server.
 const AS_CALLER_VARIABLE: &str = "OXKEEPER_CHECK_AS_CALLER";
 
 #[derive(Default)]
-struct Verdict {
-    /// The user as whom root has checked the files, if no running server shows its user.
-    assumed_user: Option<u32>,
+struct Messages {
     warnings: Vec<String>,
     /// Each error with its exit code.
     errors: Vec<(String, u8)>,
 }
 
-pub(super) fn run(launch: &Launch, exporter: Option<&Agent>, repair_from_peers: bool) -> ExitCode {
-    let mut verdict = Verdict::default();
-    let mut loaded = launch.load();
-    if let Ok(config) = &mut loaded {
-        config.repair_from_peers = repair_from_peers;
-    }
-    let warnings = loaded
-        .as_ref()
-        .map_or_else(|errors| &errors.warnings, |config| &config.warnings);
-    verdict
-        .warnings
-        .extend(warnings.iter().map(ToString::to_string));
-    match &loaded {
-        Ok(config) => {
-            if repair_from_peers && let Some(problem) = launch.env_files.unresolved.first() {
-                verdict
-                    .errors
-                    .push((problem.to_string(), problem.exit_code));
-            }
-            verdict.check_files(launch, config);
-            if let Some(ensemble) = &config.ensemble
-                && ensemble.reconfig.is_some()
-            {
-                let warning = describe_missing_client_ports(&ensemble.members);
-                verdict.warnings.extend(warning);
-            }
-        }
-        Err(errors) => {
-            let problems = errors.problems.iter();
-            verdict
-                .errors
-                .extend(problems.map(|problem| (problem.to_string(), 2)));
-        }
-    }
-    let exporter = exporter.and_then(|agent| check_exporter(agent, loaded.as_ref().ok()));
-    verdict.warnings.extend(exporter);
-    match verdict.print(launch, &mut io::stdout()) {
-        Ok(()) => ExitCode::from(verdict.errors.first().map_or(0, |(_, code)| *code)),
+pub(super) fn run(launch: Launch, exporter: Option<&Agent>, repair_from_peers: bool) -> ExitCode {
+    let caller = match std::env::var_os(AS_CALLER_VARIABLE) {
+        Some(_) => Caller::RestartScript,
+        None => Caller::CheckConfig,
+    };
+    let next = check_next_start(launch, repair_from_peers, caller);
+    let mut messages = Messages::default();
+    messages.add_config(&next, repair_from_peers);
+    messages.add_verdict(&next);
+    let exporter = exporter.and_then(|agent| check_exporter(agent, next.config.as_ref().ok()));
+    messages.warnings.extend(exporter);
+    match messages.print(&next, caller, &mut io::stdout()) {
+        Ok(()) => ExitCode::from(messages.errors.first().map_or(0, |(_, code)| *code)),
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-impl Verdict {
-    fn check_files(&mut self, launch: &Launch, config: &Config) {
-        let is_root = ox_platform::current().file_user() == 0;
-        let lost_files = || check_for_lost_files(config).err().map(Obstacle::from);
-        if let Some(obstacle) = check_as_caller(config).or_else(lost_files) {
-            self.add(obstacle);
-        } else if is_root && std::env::var_os(AS_CALLER_VARIABLE).is_none() {
-            if find_server_pid(launch).is_none() {
-                self.assumed_user = Some(config.data_dir.metadata().map_or(0, |dir| dir.uid()));
+impl Messages {
+    fn add_config(&mut self, next: &NextStart, repair_from_peers: bool) {
+        let loaded = next.config.as_ref();
+        let warnings = loaded.map_or_else(|errors| &errors.warnings, |config| &config.warnings);
+        self.warnings
+            .extend(warnings.iter().map(ToString::to_string));
+        match loaded {
+            Ok(config) => {
+                if repair_from_peers && let Some(problem) = next.launch.env_files.unresolved.first()
+                {
+                    self.errors.push((problem.to_string(), problem.exit_code));
+                }
+                if let Some(ensemble) = &config.ensemble
+                    && ensemble.reconfig.is_some()
+                {
+                    let warning = describe_missing_client_ports(&ensemble.members);
+                    self.warnings.extend(warning);
+                }
             }
-            match check_as_server(launch, config) {
-                Ok(obstacles) => obstacles.into_iter().for_each(|found| self.add(found)),
-                Err(unchecked) => self.warnings.push(unchecked),
+            Err(errors) => {
+                let problems = errors.problems.iter();
+                self.errors
+                    .extend(problems.map(|problem| (problem.to_string(), 2)));
             }
         }
     }
 
-    fn add(&mut self, Obstacle { finding, exit_code }: Obstacle) {
-        let text = escape_for_display(&finding.what).to_string();
-        match finding.severity {
-            Severity::Problem => self.errors.push((text, exit_code)),
-            Severity::Warning => self.warnings.push(text),
+    fn add_verdict(&mut self, next: &NextStart) {
+        let verdict = &next.verdict;
+        let escape = |text: &String| escape_for_display(text).to_string();
+        if let Some(reason) = verdict.silence.as_ref().map(escape) {
+            self.warnings.push(format!(
+                "the running server did not answer, so only its files were checked: {reason}"
+            ));
+        }
+        self.warnings.extend(verdict.unchecked.iter().map(escape));
+        for obstacle in &verdict.obstacles {
+            let text = escape(&obstacle.finding.what);
+            if obstacle.is_error() {
+                self.errors.push((text, obstacle.exit_code));
+            } else {
+                self.warnings.push(text);
+            }
         }
     }
 
-    fn print(&self, launch: &Launch, out: &mut impl Write) -> io::Result<()> {
-        for file in &launch.env_files.applied {
+    fn print(&self, next: &NextStart, caller: Caller, out: &mut impl Write) -> io::Result<()> {
+        let verdict = &next.verdict;
+        // The script reads these lines.
+        if caller == Caller::RestartScript {
+            if let Some(pid) = verdict.pid {
+                writeln!(out, "server process: {pid}")?;
+            }
+            if verdict.rescue.is_some() {
+                writeln!(out, "data at risk")?;
+            }
+        }
+        for file in &next.launch.env_files.applied {
             writeln!(out, "using the JVM flags in {}", file.display())?;
         }
-        if let Some(user) = self.assumed_user {
+        if let Some(user) = verdict.assumed_user {
             writeln!(
                 out,
                 "found no server running with this configuration; assuming that it runs as user {user}. Otherwise, run this check as its user"
@@ -110,6 +111,9 @@ impl Verdict {
         let summary = if self.errors.is_empty() {
             "the server would start"
         } else {
+            if let Some(steps) = &verdict.rescue {
+                writeln!(out, "To keep every acknowledged write:\n{steps}")?;
+            }
             "refused"
         };
         let errors = format_count(self.errors.len(), "error");

@@ -138,6 +138,15 @@ impl SaslAcceptor {
         }
     }
 
+    /// Returns the [fingerprint](crate::DigestInitiator::fingerprint) of each user that is accepted.
+    pub fn fingerprints(&self, salt: u64) -> Vec<[u8; 32]> {
+        let users = self.users.read();
+        let users = users.0.iter();
+        users
+            .map(|(user, password)| crate::digest::fingerprint(salt, user, password.reveal()))
+            .collect()
+    }
+
     /// Returns the maximum size of a peer's token, in bytes.
     pub fn max_token_len(&self) -> usize {
         if self.has_gssapi() {

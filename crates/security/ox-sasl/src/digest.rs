@@ -14,6 +14,20 @@ pub(crate) const QOP_AUTH: &str = "auth";
 /// A hex-encoded DIGEST-MD5 response value.
 pub(crate) type HexDigest = [u8; 32];
 
+/// Returns a salted digest of a user and a password, by which two processes can compare them.
+pub(crate) fn fingerprint(salt: u64, user: &str, password: &str) -> HexDigest {
+    let input = DigestInput {
+        user,
+        realm: "",
+        password,
+        nonce: &salt.to_be_bytes(),
+        cnonce: &[],
+        authzid: None,
+        uri: "",
+    };
+    input.compute_response()
+}
+
 /// The inputs for computing a DIGEST-MD5 response value.
 #[derive(Clone, Copy)]
 pub(crate) struct DigestInput<'a> {

@@ -41,6 +41,11 @@ impl DigestInitiator {
         }
     }
 
+    /// Returns a salted digest of the user and the password. It reveals no more than an exchange does.
+    pub fn fingerprint(&self, salt: u64) -> [u8; 32] {
+        crate::digest::fingerprint(salt, &self.user, self.password.reveal())
+    }
+
     /// Computes the response to a challenge.
     ///
     /// # Errors

@@ -30,7 +30,8 @@ pub use crate::link_traffic::{LinkTrafficStats, ObserverReport};
 pub use crate::listen::{
     ACCEPT_RETRY_DELAY, accept_from_any, bind_after_dns_outage, bind_listeners,
 };
-pub use crate::restart_alarm::RestartAlarm;
+pub use crate::restart_alarm::{RestartAlarm, RestartObstacle, RestartRemedy};
+pub use crate::restart_monitor::NextStartReport;
 pub use crate::security::SecurityContext;
 pub use crate::security::tls_acceptor::TlsAcceptor;
 pub use crate::security::tls_reload::TlsStores;

@@ -2,7 +2,7 @@
 //!
 //! The body of a control request is a proof of the token, or zeros, followed by a [`Command`] in
 //! JSON. Invariant: every command but `status` needs a valid proof or a superuser identity, and
-//! `backup` needs the proof. The caller's address and `skipACL` grant nothing. Other callers get the
+//! `backup` and `next-start` need the proof. The caller's address and `skipACL` grant nothing. Other callers get the
 //! part of the status that the `disclosure` module allows.
 
 use std::sync::Arc;
@@ -59,6 +59,9 @@ pub enum Command {
     },
     /// Sends a tree image, and returns its [`ImageState`](super::ImageState), for `oxkeeper backup`.
     Backup,
+    /// Runs the preflight, and returns a [`NextStartReport`](ox_server::service::NextStartReport), for
+    /// `oxkeeper serve --check-config` and the doctor.
+    NextStart,
     /// Returns a [`KilledSession`].
     KillSession { session: i64 },
     /// Returns a [`NewLeader`].
@@ -122,6 +125,7 @@ impl Command {
             | Self::Events(_)
             | Self::PathUsers { .. }
             | Self::SessionClients
+            | Self::NextStart
             | Self::Diagnostics => None,
             Self::Backup => Some(("backup", None)),
             Self::KillSession { session } => {
@@ -213,7 +217,9 @@ impl ClusterService {
             return Err(format!("{MISSING_SCHEME}{schemes}"));
         }
         match command {
-            Command::Backup => Err("the command requires the server's token".to_owned()),
+            Command::Backup | Command::NextStart => {
+                Err("the command requires the server's token".to_owned())
+            }
             _ if is_superuser(&request.ids) => Ok(()),
             Command::Status => match may_read_membership(&self.context, &request.ids) {
                 Some(true) => Ok(()),
@@ -247,6 +253,7 @@ impl ClusterService {
             Command::SessionClients => encode_result(self.collect_session_clients().await),
             Command::Diagnostics => encode_result(self.collect_diagnostics().await),
             Command::Backup => encode_result(self.send_tree(output).await?),
+            Command::NextStart => encode_result(self.inspect_next_start().await?),
             Command::Top => encode_result(self.collect_top().await),
             Command::Locks { path, limit } => {
                 let queue = self.read_lock_queue(path, MAX_LIST_LEN.min(*limit), None);

@@ -16,6 +16,7 @@ mod event_collection;
 mod events;
 pub(crate) mod locks;
 mod member;
+mod next_start;
 mod path_users;
 mod report;
 mod session_activity;
@@ -80,6 +81,8 @@ pub(crate) struct ClusterService {
     denials: DenialLimiter,
     /// Held while the tree is being sent, which can take much memory.
     backup_lock: Mutex<()>,
+    /// Held by the thread that runs a requested preflight.
+    preflight_lock: Arc<Mutex<()>>,
     /// The earliest time of the next query to all members.
     next_query: Mutex<Instant>,
     /// The latest reports of all members, and when their collection began.
@@ -131,6 +134,7 @@ impl ClusterService {
             token: token_file.token().clone(),
             denials: DenialLimiter::default(),
             backup_lock: Mutex::default(),
+            preflight_lock: Arc::default(),
             next_query: Mutex::new(Instant::now()),
             latest_reports: Mutex::default(),
         });

@@ -115,12 +115,15 @@ pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
                     Err(why) => unknown.push(why),
                 }
             }
+            let check_next_start = |target| next_start::check(target, server_properties(client));
+            let verdicts = Vec::from_iter(found.iter_mut().map(check_next_start));
             let now = Timestamp::now().as_millisecond();
             let (report, mut statuses) = online::check_servers(&found, client, now)?;
             let progress = ProgressIndicator::show("checking");
             let mut report = check::check_files(&found, *digests, now, report);
-            for target in &found {
-                next_start::check(target, server_properties(client), &mut report);
+            let mut files_alarms = Vec::new();
+            for (target, verdict) in found.iter().zip(verdicts) {
+                files_alarms.extend(next_start::report(target, verdict, &mut report));
             }
             drop(progress);
             report.findings.extend(
@@ -130,6 +133,7 @@ pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
             );
             lost_files::add_damage(&found, &mut statuses, &mut report);
             member_problems::report(&statuses, now, &mut report);
+            next_start::add_missed_alarms(files_alarms, &mut report);
             report.unchecked.splice(..0, unknown);
             if *json {
                 let observations = report.observations.drain(..);

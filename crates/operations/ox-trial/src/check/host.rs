@@ -1,6 +1,5 @@
 //! Checks that this host can provide the server's ports, disk space and memory.
 
-use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::path::{Path, PathBuf};
 use indicatif::HumanBytes;
 use ox_config::{Config, EnsembleSettings};
 use ox_proto::PeerAddress;
+use ox_server::preflight::{find_port_clash, list_ports};
 use rustix::fs::statvfs;
 
 use super::report::Report;
@@ -27,14 +27,10 @@ pub(super) fn check_ports(config: &Config, server: Option<&RunningServer>, repor
             None => report.add_blocker(what, remedy),
         }
     }
-    let mut ports = BTreeSet::new();
+    if let Some(clash) = find_port_clash(config) {
+        report.add_blocker(clash, "choose another port");
+    }
     for (name, host, port) in list_ports(config) {
-        if port != 0 && !ports.insert((host.clone(), port)) {
-            report.add_blocker(
-                format!("the {name} {port} is configured twice"),
-                "choose another port",
-            );
-        }
         match probe_port(config, host.as_deref(), port) {
             Err(error)
                 if error.kind() == ErrorKind::AddrInUse
@@ -118,41 +114,6 @@ fn check_shared_quorum_port(config: &Config, ensemble: &EnsembleSettings, report
             );
         }
     }
-}
-
-/// Returns the name, bind address and number of each port.
-pub(super) fn list_ports(config: &Config) -> Vec<(&'static str, Option<String>, u16)> {
-    let secure = config
-        .tls
-        .client
-        .as_ref()
-        .and_then(|tls| tls.listen.as_ref());
-    let listeners = [
-        ("client port", config.client.as_ref()),
-        ("secure client port", secure),
-        (
-            "AdminServer port",
-            config.admin_server.as_ref().map(|it| &it.listen),
-        ),
-    ];
-    let metrics = config.metrics.iter().flat_map(|metrics| &metrics.ports);
-    let listeners = listeners
-        .into_iter()
-        .filter_map(|(name, listen)| Some((name, listen?)))
-        .chain(metrics.map(|it| ("metrics port", &it.listen)));
-    let mut ports: Vec<_> = listeners
-        .map(|(name, listen)| (name, listen.address.clone(), listen.port))
-        .collect();
-    if let Some(ensemble) = &config.ensemble {
-        let own = ensemble.members.members.get(&ensemble.id);
-        // A member with several addresses starts if it can bind any of them.
-        if let Some([address]) = own.map(|member| &member.addresses[..]) {
-            let host = (!ensemble.settings.listen_on_all_addresses).then(|| address.host.clone());
-            ports.push(("quorum port", host.clone(), address.quorum_endpoint().port));
-            ports.push(("election port", host, address.election_endpoint().port));
-        }
-    }
-    ports
 }
 
 /// Binds a port without listening, which does not keep a starting server from binding it.

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use ox_config::Config;
 use ox_exporter::Agent;
 use ox_platform::java::JvmOption;
+use ox_server::preflight::list_ports;
 
-use super::host::list_ports;
 use super::jvm::{find_setting, is_unset};
 use super::report::{Release, Report};
 

@@ -74,9 +74,9 @@ fn covers(known: &Finding, problem: &Problem, new: &Finding) -> bool {
             is_problem && has_same_id && has_same_server
         }
         Problem::FormerMember { .. } => known.cause == new.cause && has_same_server,
-        // The check of a `zoo.cfg` finds the same in the key store.
-        Problem::Certificate { .. } => {
-            has_same_id && known.server.is_none() && new.what.starts_with(&known.what)
+        // The check of a `zoo.cfg` finds the same in the files.
+        Problem::Certificate { .. } | Problem::Restart { .. } => {
+            has_same_id && known.server.is_none() && new.what.contains(&known.what)
         }
         _ => false,
     }
