@@ -141,15 +141,15 @@ start() {
   fi
 }
 
-# Fails if the server goes on running.
+# Stops process $1, or else the one in the pid file. Fails if the server goes on running.
 stop() {
   echo -n "Stopping zookeeper ... "
-  if [ ! -f "$ZOOPIDFILE" ]; then
+  if [ -z "${1:-}" ] && [ ! -f "$ZOOPIDFILE" ]; then
     echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
     return
   fi
   local pid
-  pid="$(recorded_pid)"
+  pid="${1:-$(recorded_pid)}"
   if ! serves_here "$pid"; then
     echo "no zookeeper to stop ($ZOOPIDFILE does not refer to a running server for this data directory)"
     rm -f "$ZOOPIDFILE"
@@ -174,15 +174,52 @@ stop() {
   echo "STOPPED"
 }
 
-# Leaves a running server alone if the next one would not start as this user.
+# Whether this user can write the file $1, or create it together with its directories.
+can_write() {
+  local path="$1"
+  if [ -e "$path" ]; then
+    [ -w "$path" ] && [ ! -d "$path" ]
+    return
+  fi
+  path="$(dirname -- "$path")"
+  while [ ! -e "$path" ] && [ ! -L "$path" ] && [ "$path" != . ]; do
+    path="$(dirname -- "$path")"
+  done
+  [ -d "$path" ] && [ -w "$path" ] && [ -x "$path" ]
+}
+
+# Leaves a running server alone if the next one would not start as this user, or would lose data. Sets
+# `unrecorded_pid` to a server that `start` has started, and that the pid file no longer names.
 check_before_restart() {
-  local report
-  serves_here "$(recorded_pid)" || return 0
-  check_directories
-  report="$(OXKEEPER_CHECK_AS_CALLER=1 "${command[@]}" --check-config 2>&1)" && return 0
+  local report status found
+  report="$(OXKEEPER_CHECK_AS_CALLER=1 "${command[@]}" --check-config 2>&1)"
+  status=$?
+  found="$(sed -n 's/^server process: \([0-9]*\)$/\1/p' <<< "$report")"
+  if ! serves_here "$(recorded_pid)"; then
+    [ -n "$found" ] || grep -qx 'data at risk' <<< "$report" || return 0
+    # Any other server belongs to a supervisor.
+    if [[ "$(readlink "/proc/$found/fd/2")" == */zookeeper-*-server-*.out* ]]; then
+      unrecorded_pid="$found"
+    fi
+  fi
+  local failure=""
+  if [ "$status" -ne 0 ]; then
+    failure="$(grep -vx -e 'server process: .*' -e 'data at risk' <<< "$report")"
+    failure="${failure:-The check exited with code $status.}"
+  elif ! can_write "$out"; then
+    failure="Cannot write $out. Give this user access, or set ZOO_LOG_DIR."
+  elif ! can_write "$ZOOPIDFILE" && ! can_write "$ZOOPIDFILE.new"; then
+    failure="Cannot write $ZOOPIDFILE. Give this user access, or set ZOOPIDFILE."
+  else
+    grep '^warning: the running server' <<< "$report" >&2
+    return 0
+  fi
   echo "FAILED TO RESTART"
-  echo "$report" >&2
+  echo "$failure" >&2
   echo "The running server was not stopped." >&2
+  if ! grep -qx 'data at risk' <<< "$report"; then
+    echo "To restart it anyway, run '$0 stop' and then '$0 start'." >&2
+  fi
   exit 1
 }
 
@@ -233,8 +270,9 @@ case "$verb" in
     "$OXKEEPER" version
     ;;
   restart)
+    unrecorded_pid=""
     check_before_restart
-    stop || exit 1
+    stop "$unrecorded_pid" || exit 1
     start
     ;;
   status)

@@ -10,6 +10,8 @@ mod documented_api;
 mod launcher_variables;
 mod predictions;
 mod released_data;
+#[cfg(target_os = "linux")]
+mod restarts;
 mod scripts;
 mod serving;
 mod stand_in;
