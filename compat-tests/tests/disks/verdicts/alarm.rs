@@ -10,8 +10,10 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use rustix::process::Signal;
 
-use super::await_alarm;
-use super::site::{KeyStore, Layout, Site, USER};
+use super::certificates::{Certificate, issue_script};
+use super::layout::{KeyStore, Layout};
+use super::site::{Site, USER};
+use super::wait::{ALARM_DELAY, poll};
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -30,6 +32,16 @@ pub(super) fn tests() -> Vec<TestCase> {
         check_needs_neither_the_working_directory_nor_a_regular_file,
         probes_of_the_doctor_cause_no_finding,
     ]
+}
+
+/// Waits for the restart alarm of member 1 for as long as it can take, and returns its log line.
+fn await_alarm(site: &mut Site) -> Option<String> {
+    poll(ALARM_DELAY, || {
+        let log = site.process().read_log();
+        let last = log.lines().rfind(|line| line.contains("restart alarm "))?;
+        last.contains("restart alarm raised")
+            .then(|| last.to_owned())
+    })
 }
 
 fn with_store(key_store: KeyStore) -> Layout {
@@ -84,8 +96,8 @@ fn hung_file_delays_neither_status_nor_shutdown() -> Result<(), SkipReason> {
 
 fn password_in_an_option_makes_the_alarm_conditional() -> Result<(), SkipReason> {
     let mut site = Site::start(with_store(KeyStore::PasswordInOption))?;
-    let issue = site.issue_script("", "new-secret");
-    site.shell(&format!("{issue}cat ../issued/store >tls/store.p12"));
+    let issue = issue_script(site.layout, Certificate::Valid, "new-secret");
+    site.shell(&format!("{issue}; cat ../issued/store >tls/store.p12"));
     let alarm = await_alarm(&mut site).expect("an alarm");
     assert!(
         alarm.contains("a restart with new options may work"),
