@@ -22,6 +22,8 @@ use super::wait::poll;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
+const REPORTED_LOG_LINES: usize = 8;
+
 /// The user who runs a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
@@ -118,12 +120,14 @@ pub(super) fn run_script(
     (child.capture(), daemon)
 }
 
-/// Returns what a member's most recently started server has written to its `.out` file.
-pub(super) fn read_server_output(site: &Site, id: usize) -> String {
+/// Returns the last warnings and errors in the `.out` file that a member has last written.
+pub(super) fn read_server_errors(site: &Site, id: usize) -> String {
     let entries = fs::read_dir(site.home(id).join("logs")).into_iter();
     let paths = entries.flatten().flatten().map(|entry| entry.path());
     let paths = paths.filter(|path| path.extension().is_some_and(|ending| ending == "out"));
     let newest = paths.max_by_key(|path| path.metadata().and_then(|file| file.modified()).ok());
     let output = newest.and_then(|path| fs::read_to_string(path).ok());
-    output.unwrap_or_default()
+    let output = output.unwrap_or_default();
+    let errors = Vec::from_iter(output.lines().filter(|line| !line.contains(" - INFO ")));
+    errors[errors.len().saturating_sub(REPORTED_LOG_LINES)..].join("\n")
 }

@@ -81,6 +81,10 @@ impl Layout {
         ["data", if self.has_log_dir { "txnlog" } else { "data" }]
     }
 
+    pub(super) fn has_jaas_file(self) -> bool {
+        self.sasl != Sasl::None || self.has_quorum_sasl
+    }
+
     pub(super) fn pid_file(self) -> &'static str {
         if self.has_own_pid_file {
             "run/zookeeper_server.pid"

@@ -8,7 +8,7 @@ use compat_tests::mntr::parse_mntr_metric;
 use compat_tests::wire::{Client, op, request};
 use ox_launch::{WAIT_TIMEOUT, parse_mode, send_four_letter_word};
 
-use super::launcher::{Daemon, read_server_output};
+use super::launcher::Daemon;
 use super::site::{SNAP_COUNT, Site};
 use super::wait::poll;
 
@@ -29,15 +29,11 @@ pub(super) enum Outcome {
 pub(super) fn observe(site: &Site, id: usize, daemon: &Daemon) -> Outcome {
     match examine(site, id, daemon) {
         Ok(has_moved) => Outcome::Good { has_moved },
-        Err(failure) => {
-            let log = read_server_output(site, id);
-            let error = log.lines().find(|line| line.contains(" ERROR "));
-            let line = error.or_else(|| log.lines().last()).unwrap_or_default();
-            Outcome::Bad(format!("{failure}; its log says: {line}"))
-        }
+        Err(reason) => Outcome::Bad(reason),
     }
 }
 
+/// Returns whether the server has moved, or why the restart is bad.
 fn examine(site: &Site, id: usize, daemon: &Daemon) -> Result<bool, String> {
     let member = site.member(id);
     let ports = [member.ports.client, member.spare_port.number()];

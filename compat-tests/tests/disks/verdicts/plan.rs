@@ -1,4 +1,4 @@
-//! What a seed does, apart from its changes.
+//! Chooses the member that a seed changes, and the circumstances of its restart.
 
 use rand::RngExt as _;
 use rand::rngs::StdRng;

@@ -3,6 +3,8 @@
 //! Invariant: whether a restart is good or bad follows only from its outcome. The changes decide only
 //! which tools can know about a bad one, and which objections to a good one are justified.
 
+use std::collections::BTreeSet;
+
 use super::changes::{Change, Subject};
 use super::launcher::Caller;
 use super::outcome::Outcome;
@@ -41,8 +43,8 @@ pub(super) struct Evidence {
 
 impl Evidence {
     /// Returns a sentence for each wrong verdict.
-    pub(super) fn find_wrong_verdicts(&self) -> Vec<String> {
-        let mut wrong = Vec::from_iter(self.judge_script().map(str::to_owned));
+    pub(super) fn find_wrong_verdicts(&self) -> BTreeSet<String> {
+        let mut wrong = BTreeSet::from_iter(self.judge_script().map(str::to_owned));
         if !self.plan.is_immediate {
             wrong.extend(self.judge_alarms().map(str::to_owned));
         }

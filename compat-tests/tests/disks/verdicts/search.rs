@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::changes::{self, Change, Subject};
 use super::history::{FEW_ZNODES, create_special_znodes, list_data_files, write_past_snapshot};
-use super::launcher::{Caller, Daemon, install_scripts, read_server_output, run_script};
+use super::launcher::{Caller, Daemon, install_scripts, read_server_errors, run_script};
 use super::outcome::{Outcome, observe};
 use super::plan::{Plan, Restart};
 use super::rules::{Decision, Evidence};
@@ -55,9 +55,10 @@ pub(super) fn run_seed(seed: u64) -> Result<(), SkipReason> {
     let wrong = evidence.find_wrong_verdicts();
     assert!(
         wrong.is_empty(),
-        "{}the restart is {outcome}\nwrong in seed {seed}: {}",
+        "{}the server's log:\n{}\nthe restart is {outcome}\nwrong in seed {seed}: {}",
         search.report,
-        wrong.join("; ")
+        read_server_errors(&search.site, plan.id),
+        Vec::from_iter(wrong).join("; ")
     );
     Ok(())
 }
@@ -95,7 +96,7 @@ impl Search {
             "{}{verb} of the unchanged member {id} fails:\n{}{}",
             self.report,
             output.text(),
-            read_server_output(&self.site, id)
+            read_server_errors(&self.site, id)
         );
         self.daemons.insert(id, daemon);
     }
@@ -109,7 +110,7 @@ impl Search {
                 mode.is_some(),
                 "{}the unchanged member {id} does not serve:\n{}",
                 self.report,
-                read_server_output(&self.site, id)
+                read_server_errors(&self.site, id)
             );
         }
     }
@@ -205,8 +206,13 @@ impl Search {
         let site = &self.site;
         let collect =
             || [Caller::Root, Caller::ServerUser].map(|caller| Verdicts::collect(site, id, caller));
-        let alarms = Alarms::wait(site, id, ALARM_DELAY, Alarms::has_any);
-        let verdicts = collect();
+        let before = Alarms::wait(site, id, ALARM_DELAY, Alarms::has_any);
+        let mut verdicts = collect();
+        let alarms = Alarms::read(site, id);
+        // On a busy machine, the alarm can come while the tools run, so that only some have seen it.
+        if alarms.has_any() && !before.has_any() {
+            verdicts = collect();
+        }
         for verdicts in &verdicts {
             self.report += &verdicts.to_string();
         }

@@ -20,6 +20,15 @@ pub(super) struct Alarms {
 }
 
 impl Alarms {
+    pub(super) fn read(site: &Site, id: usize) -> Self {
+        let mntr = site.ask(id, "mntr");
+        let is_raised = |name| parse_mntr_metric(&mntr, name) == Some(1);
+        Self {
+            restart: is_raised("ext_restart_alarm"),
+            files: is_raised("ext_files_alarm"),
+        }
+    }
+
     /// Waits until `is_awaited` accepts the alarms or the time is up, and returns the last ones.
     pub(super) fn wait(
         site: &Site,
@@ -29,12 +38,7 @@ impl Alarms {
     ) -> Self {
         let mut alarms = Self::default();
         poll(time_limit, || {
-            let mntr = site.ask(id, "mntr");
-            let is_raised = |name| parse_mntr_metric(&mntr, name) == Some(1);
-            alarms = Self {
-                restart: is_raised("ext_restart_alarm"),
-                files: is_raised("ext_files_alarm"),
-            };
+            alarms = Self::read(site, id);
             is_awaited(alarms).then_some(())
         });
         alarms

@@ -54,7 +54,7 @@ fn renew_wrongly(layout: Layout, random: &mut StdRng) -> Change {
     let fault = pick(&faults, random);
     let issue = issue_script(layout, fault, PASSWORD);
     let script = format!("{issue}; {}", install_store(layout, USER, "600"));
-    if fault == Certificate::FromOtherCa && random.random_bool(0.3) {
+    if layout.has_quorum_tls && fault == Certificate::FromOtherCa && random.random() {
         let trust = "cat ../issued/other-ca.pem >tls/ca.pem";
         return Change::new(Subject::Trust, format!("{script}; {trust}"));
     }

@@ -9,7 +9,7 @@ use super::{Change, Subject, pick, select_file};
 
 pub(super) fn damage(layout: Layout, random: &mut StdRng) -> Change {
     let [data, logs] = layout.data_dirs().map(|dir| format!("{dir}/version-2"));
-    if random.random_bool(0.35) {
+    if random.random_bool(0.45) {
         let scripts = [
             format!("rm -rf {data} {logs}"),
             format!("rm -rf {data}/* {logs}/*"),

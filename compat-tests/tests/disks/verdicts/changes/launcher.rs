@@ -17,7 +17,10 @@ pub(super) fn change(layout: Layout, random: &mut StdRng) -> Change {
             Subject::Options,
             add_option("-Xmx2g -Djute.maxbuffer=2000000"),
         ),
-        Change::new(Subject::Options, add_option("-Dzookeeper.snapCount=many")),
+        Change::new(
+            Subject::Options,
+            add_option("-Dzookeeper.authProvider.9=com.example.Plugin"),
+        ),
         Change::new(Subject::Launcher, append("JVMFLAGS=\"-Xmx2g")),
         Change::new(
             Subject::Launcher,
@@ -40,6 +43,12 @@ pub(super) fn change(layout: Layout, random: &mut StdRng) -> Change {
             ),
             Change::new(Subject::Settings, "chmod a= conf/java.env"),
         ]);
+    }
+    if layout.has_java_env && layout.has_jaas_file() {
+        // The running server's options no longer work, but the next server's do.
+        let rename =
+            "mv conf/jaas.conf conf/login.conf; sed -i s/jaas.conf/login.conf/ conf/java.env";
+        changes.extend(vec![Change::new(Subject::Options, rename); 3]);
     }
     pick(&changes, random)
 }
