@@ -265,9 +265,9 @@ compat-workloads: ## search for healthy workloads on which Apache is faster (nee
 
 .PHONY: compat-verdicts
 compat-verdicts: SEEDS := 100
-compat-verdicts: OX_LANES ?= 12
-compat-verdicts: test-programs ## search for wrong verdicts about the next restart (needs root); SEEDS=100, FIRST=1, SEED=n, BINARY=<file>
-	$(if $(BINARY),OXKEEPER_BIN=$(abspath $(BINARY))) \
+compat-verdicts: OX_LANES ?= 24
+compat-verdicts: test-programs ## search for wrong verdicts about the next restart (needs root); SEEDS=100, FIRST=1, SEED=n, BINARY=<file>, SCRIPTS=<dir>
+	$(if $(BINARY),OXKEEPER_BIN=$(abspath $(BINARY))) $(if $(SCRIPTS),OX_SCRIPTS=$(abspath $(SCRIPTS))) \
 	    OX_VERDICTS=$(if $(SEED),1,$(SEEDS)) OX_FIRST_VERDICT=$(or $(SEED),$(FIRST)) $(RUN_SUITES) verdicts::seed
 
 .PHONY: differential
