@@ -12,7 +12,7 @@ use super::plan::Plan;
 use super::tools::{Alarms, Problem, Verdicts};
 
 /// The faults with which the doctor predicts that a start fails.
-const START_FAULTS: [&str; 2] = ["START-1", "DIR-2"];
+const START_FAULTS: [&str; 4] = ["START-1", "CFG-2", "DIR-2", "PORT-1"];
 
 /// The exit codes of the doctor and `trial check` for a problem, and for an incomplete check.
 const PROBLEM: Option<i32> = Some(3);
