@@ -21,6 +21,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::history::write_past_snapshot;
 use super::install::install;
 use super::layout::Layout;
 
@@ -77,7 +78,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Starts all members, and writes enough for several snapshots and logs.
+    /// Starts all members, and writes several snapshots and logs. No snapshot is in progress afterwards.
     pub(super) fn start(layout: Layout) -> Result<Self, SkipReason> {
         let mut site = Self::create(layout)?;
         for id in site.ids() {
@@ -85,7 +86,7 @@ impl Site {
         }
         site.wait_until_serving();
         for _ in 0..3 {
-            site.write().expect("write to the new server");
+            write_past_snapshot(&mut site, 1);
         }
         Ok(site)
     }
