@@ -3,10 +3,10 @@
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::super::certificates::{Certificate, PASSWORD, issue_script};
-use super::super::layout::{KeyStore, Layout};
-use super::super::site::USER;
 use super::{Change, Subject, pick};
+use crate::disks::verdicts::certificates::{Certificate, PASSWORD, issue_script};
+use crate::disks::verdicts::layout::{KeyStore, Layout};
+use crate::disks::verdicts::site::USER;
 
 const NEW_PASSWORD: &str = "new-secret";
 

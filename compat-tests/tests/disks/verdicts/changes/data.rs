@@ -3,9 +3,9 @@
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::super::layout::Layout;
-use super::super::site::USER;
 use super::{Change, Subject, pick, select_file};
+use crate::disks::verdicts::layout::Layout;
+use crate::disks::verdicts::site::USER;
 
 pub(super) fn damage(layout: Layout, random: &mut StdRng) -> Change {
     let [data, logs] = layout.data_dirs().map(|dir| format!("{dir}/version-2"));

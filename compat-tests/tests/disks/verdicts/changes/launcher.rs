@@ -3,8 +3,8 @@
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::super::layout::Layout;
 use super::{Change, Subject, pick};
+use crate::disks::verdicts::layout::Layout;
 
 pub(super) fn change(layout: Layout, random: &mut StdRng) -> Change {
     if random.random_bool(0.4) {

@@ -9,8 +9,8 @@ use std::path::Path;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-use super::super::site::{Site, USER};
 use super::{Change, Subject, pick, select_file};
+use crate::disks::verdicts::site::{Site, USER};
 
 /// The starts of the names that end in a number which differs from run to run.
 const NUMBERED: [&str; 3] = ["log.", "snapshot.", "zoo.cfg.dynamic."];

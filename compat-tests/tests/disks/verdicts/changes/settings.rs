@@ -2,9 +2,9 @@
 
 use rand::rngs::StdRng;
 
-use super::super::layout::KeyStore;
-use super::super::site::Site;
 use super::{Change, Subject, pick};
+use crate::disks::verdicts::layout::KeyStore;
+use crate::disks::verdicts::site::Site;
 
 fn append(lines: &str) -> String {
     format!("[ -f conf/zoo.cfg ]; printf '%s\\n' {lines} >>conf/zoo.cfg")
