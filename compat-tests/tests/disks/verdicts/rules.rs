@@ -137,8 +137,8 @@ impl Evidence {
         if !verdicts.check.status.success() {
             tools.push("--check-config");
         }
-        // These two also report damaged files that a start can do without, and the status's problems.
-        if !self.has_changed(&[Subject::Data]) && verdicts.is_healthy() {
+        // These two also report damaged files that a start can do without, and any member's problems.
+        if !self.has_changed(&[Subject::Data]) && verdicts.is_all_healthy() {
             let mut problems = verdicts
                 .findings()
                 .filter(|found| found["severity"] == "problem");

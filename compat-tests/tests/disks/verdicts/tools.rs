@@ -102,6 +102,11 @@ impl Verdicts {
         self.member["health"] == "healthy"
     }
 
+    /// Returns whether the status calls all members healthy.
+    pub(super) fn is_all_healthy(&self) -> bool {
+        self.status.status.success()
+    }
+
     pub(super) fn findings(&self) -> impl Iterator<Item = Value> {
         let lines = self.doctor.stdout.lines();
         lines.map(|line| serde_json::from_str(line).expect("the doctor prints JSON"))
