@@ -298,7 +298,9 @@ fn lost_quorum_lists_missing_members() {
     let mut network = FakeNetwork::with_healthy_ensemble()
         .with_member_down(2)
         .with_member_down(3);
-    network.responses.insert((11, "srvr"), silent.into());
+    for word in ["srvr", "conf"] {
+        network.responses.insert((11, word), silent.into());
+    }
     let report = network.run_checks();
     assert_eq!(report.findings[0].id, Id::Net1);
     assert!(
