@@ -57,7 +57,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         cluster_commands::leadership_is_transferred_through_any_member,
         cluster_commands::commands_require_the_token_or_a_superuser,
         cluster_commands::malformed_control_requests_are_rejected,
-        cluster_commands::status_reports_alarms_and_a_slow_disk,
+        cluster_commands::status_reports_alarms_and_a_slow_sync,
         cluster_commands::commands_work_with_only_a_tls_port,
         cluster_commands::denial_records_are_short_and_counted,
         cluster_commands::status_names_members_with_unknown_client_ports,

@@ -379,7 +379,7 @@ pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason
     Ok(())
 }
 
-pub(crate) fn status_reports_alarms_and_a_slow_disk() -> Result<(), SkipReason> {
+pub(crate) fn status_reports_alarms_and_a_slow_sync() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_config("maxSessionTimeout", "600000")
@@ -394,7 +394,7 @@ pub(crate) fn status_reports_alarms_and_a_slow_disk() -> Result<(), SkipReason> 
     }
     let config = config_path(home.path());
     wait_for_run(&["status", &config], 3, |run| {
-        let problems = ["memory alarm", "disk alarm", "slow disk"];
+        let problems = ["memory alarm", "disk alarm", "fsync takes"];
         problems.iter().all(|text| run.stdout.contains(text))
     });
     let top = cluster(&["top", &config, "--json"]);

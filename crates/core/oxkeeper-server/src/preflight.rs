@@ -104,13 +104,25 @@ pub fn may_have_lost_files(config: &Config) -> Result<bool, ServeError> {
     Ok(snapshots.is_empty() || is_shortened || needs_missing_log)
 }
 
-/// Loads the data as a start would, and returns the state in which the server would begin.
+/// The state in which a server would begin.
+pub struct LoadedData {
+    pub state: DataState,
+    /// Whether it would run standalone on the data of an ensemble member.
+    pub is_former_member: bool,
+}
+
+/// Loads the data as a start would.
 ///
 /// # Errors
 /// Returns the error that would prevent the start.
-pub fn load_data(config: &Config) -> Result<DataState, ServeError> {
-    let started = dry_run_startup(config, &open_without_writing(config)?)?;
-    Ok(started.data.metadata.state)
+pub fn load_data(config: &Config) -> Result<LoadedData, ServeError> {
+    let dirs = open_without_writing(config)?;
+    let metadata = dry_run_startup(config, &dirs)?.data.metadata;
+    Ok(LoadedData {
+        state: metadata.state,
+        is_former_member: config.ensemble.is_none()
+            && ox_store::last_replicated_zxid(&dirs, &metadata).is_some(),
+    })
 }
 
 fn open_without_writing(config: &Config) -> Result<DataDirs, DirError> {

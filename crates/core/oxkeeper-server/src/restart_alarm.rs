@@ -61,6 +61,8 @@ pub enum RestartObstacle {
     },
     /// The member with this ID would start standalone.
     Standalone { id: i64 },
+    /// The member with this ID would be a quorum by itself, and so lead beside its ensemble.
+    SoleVoter { id: i64 },
     OtherId {
         path: String,
         running: i64,
@@ -132,6 +134,10 @@ impl fmt::Display for RestartObstacle {
                 f,
                 "the next start would be standalone instead of member {id}: the configuration lists \
                  no ensemble"
+            ),
+            Self::SoleVoter { id } => write!(
+                f,
+                "the next start would make member {id} a quorum by itself, apart from its ensemble (split brain)"
             ),
             Self::OtherId {
                 path,

@@ -180,7 +180,9 @@ fn read_running_state(context: &ServerContext) -> RunningState {
     let database = context.storage.database.read();
     let has_ttl_nodes = database.tree.ttl_nodes(0).next().is_some();
     drop(database);
-    RunningState::of_server(&context.config, has_ttl_nodes)
+    let members = context.status.lock().members.clone();
+    let members = members.as_ref().map(|(config, _)| &**config);
+    RunningState::of_server(&context.config, members, has_ttl_nodes)
 }
 
 /// Returns the configuration of the next start, and the files on which it depends.

@@ -40,6 +40,7 @@ use crate::samples::Samples;
 use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::status::StatusCell;
+use crate::storage::last_copy::log_saved_trees;
 use crate::storage::log::{LogQueue, LogWriter};
 use crate::storage::{ServerStorage, foreign_server, purge, repair_request, snapshot};
 use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
@@ -164,6 +165,7 @@ impl LoadedState {
         {
             member.repairs = true;
         }
+        log_saved_trees(&dirs);
         let started = Instant::now();
         let (found, load) = ox_store::start_store_with_stats(&dirs, &store)?;
         let metrics = Arc::<Metrics>::default();

@@ -78,6 +78,17 @@ pub(crate) fn check_ensemble(
         // The state of the other members must not keep this one from starting.
         let findings = report.findings.drain(earlier_findings..);
         report.notes.extend(findings.map(Finding::into_note));
+        for member in ensemble
+            .into_statuses()
+            .iter()
+            .flat_map(|status| &status.members)
+        {
+            let server = member.address.as_ref().unwrap_or(&member.host);
+            let own = member.problems.iter().filter(|_| member.is_serving());
+            report
+                .notes
+                .extend(own.map(|problem| format!("{server}: {problem}")));
+        }
         return Vec::new();
     }
     ensemble.into_statuses()

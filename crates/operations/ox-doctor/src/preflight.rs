@@ -53,6 +53,14 @@ pub fn check_next_start(mut launch: Launch, repair_from_peers: bool, caller: Cal
     let mut entered = None;
     if has_no_options && let Some((process, path)) = process.as_ref().zip(path.as_ref()) {
         entered = Some(EnteredDirectory::enter(&process.working_dir()));
+        // The environment files are beside the server's own path, of which the caller may name a link.
+        let own_path = process
+            .config_argument(path)
+            .and_then(|word| std::path::absolute(word).ok());
+        let path = own_path
+            .as_ref()
+            .filter(|own| own.is_file())
+            .unwrap_or(path);
         match process.to_launch(path.to_string_lossy().into_owned()) {
             Ok(adopted) => {
                 launch = adopted;
@@ -90,6 +98,7 @@ pub fn check_next_start(mut launch: Launch, repair_from_peers: bool, caller: Cal
         && (entered.is_some() || server.as_ref().is_some_and(is_third_user));
     let mut check = Check {
         launch: &launch,
+        data_dir: data_dir.as_deref(),
         caller,
         has_same_launcher: entered.is_some(),
         has_same_options,
@@ -111,6 +120,8 @@ pub fn check_next_start(mut launch: Launch, repair_from_peers: bool, caller: Cal
 
 struct Check<'a> {
     launch: &'a Launch,
+    /// The next `dataDir`, which an invalid configuration can name too.
+    data_dir: Option<&'a Path>,
     caller: Caller,
     /// Whether the next start has the launcher and the user of the running server.
     has_same_launcher: bool,
@@ -152,7 +163,7 @@ impl Check<'_> {
             }));
         }
         let next = config.as_ref().ok();
-        data::check_running(server, next, self.caller, &mut self.verdict);
+        data::check_running(server, next, self.data_dir, self.caller, &mut self.verdict);
         let is_invalid = config
             .as_ref()
             .is_err_and(|errors| !errors.problems.is_empty());
@@ -171,6 +182,12 @@ impl Check<'_> {
                     has_unexplained_alarm = true;
                     self.add_from_server(Obstacle::new(Id::Start1, alarm, EXIT_CONFIG));
                 }
+                // The doctor reports this with the status.
+                if self.caller != Caller::Doctor && own.problems.contains(&Problem::Hidden) {
+                    has_unexplained_alarm = true;
+                    let what = "the server has a problem that only its user or root may see, which can be the restart alarm";
+                    self.add_from_server(Obstacle::new(Id::Start1, what, EXIT_CONFIG));
+                }
             }
             Answer::Silent(reason) => self.verdict.silence = Some(reason.clone()),
         }
@@ -186,9 +203,13 @@ impl Check<'_> {
         }
         let is_decided = self.verdict.has_error() || self.verdict.rescue.is_some();
         if self.caller != Caller::Doctor && !is_decided && check_as_caller(next).is_none() {
-            // The alarm's cause may be TTL nodes.
-            let is_thorough = has_unexplained_alarm && next.ensemble.is_none();
-            if let Some(obstacle) = data::check_stored(next, is_thorough, &mut self.verdict) {
+            // Only the data shows TTL nodes, and whether a silent server is a member.
+            let obstacle = match next.ensemble {
+                None if !has_answered => data::check_standalone_start(next, &mut self.verdict),
+                None => data::check_stored(next, has_unexplained_alarm, &mut self.verdict),
+                Some(_) => data::check_stored(next, false, &mut self.verdict),
+            };
+            if let Some(obstacle) = obstacle {
                 if obstacle.finding.is_data_loss() {
                     self.verdict.rescue = Some(data::GENERAL_RESCUE.to_owned());
                 }

@@ -118,11 +118,19 @@ impl OxkeeperProcess {
     }
 
     pub fn was_started_with(&self, config: &Path) -> bool {
-        let resolve = |word| self.working_dir().join(word).canonicalize().ok();
-        let mut files = self.arguments.iter().filter_map(resolve);
-        config
-            .canonicalize()
-            .is_ok_and(|config| files.any(|file| file == config))
+        self.config_argument(config).is_some()
+    }
+
+    /// Returns the word on the server's command line that leads to the file `config`.
+    pub fn config_argument(&self, config: &Path) -> Option<&str> {
+        let config = config.canonicalize().ok()?;
+        let mut words = self.arguments.iter().map(String::as_str);
+        words.find(|word| {
+            self.working_dir
+                .join(word)
+                .canonicalize()
+                .is_ok_and(|file| file == config)
+        })
     }
 
     /// Returns the configuration file on the server's command line.

@@ -170,3 +170,27 @@ fn quorum_password_must_be_rotated_in_steps() {
     member.change(&write_jaas(BOTH_USERS, "b", "second"));
     member.expect_restart();
 }
+
+#[test]
+fn invalid_configuration_does_not_hide_a_move() {
+    let server = Installation::start_standalone("");
+    server.change(&format!("{MOVE_DATA}; echo tickTime=2s >>conf/zoo.cfg"));
+    server
+        .expect_refusal(&["tickTime", "would use another dataDir"])
+        .expect_none_of(&[STOP_AND_START]);
+}
+
+#[test]
+fn member_is_not_restarted_as_the_only_voter() {
+    let (members, _) = Installation::start_ensemble("standaloneEnabled=false", "");
+    members[0].change("sed -i '/^server.[23]=/d' conf/zoo.cfg");
+    members[0].expect_refusal(&["member 1 a quorum by itself"]);
+}
+
+#[test]
+fn silent_member_is_not_restarted_standalone() {
+    let (members, _) = Installation::start_ensemble("", "");
+    members[0].change("sed -i '/^server[.]/d' conf/zoo.cfg");
+    members[0].send_signal(Signal::STOP);
+    members[0].expect_refusal(&["did not answer", "standalone instead of member 1"]);
+}

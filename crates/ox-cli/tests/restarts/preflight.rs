@@ -220,3 +220,23 @@ fn ask_next_start(
     let target = Target::new(endpoint, ClientConfig::default(), Vec::new(), token);
     block_on(target.execute(&Command::NextStart)).unwrap()
 }
+
+#[test]
+fn link_to_the_configuration_has_the_same_environment_files() {
+    let server = Installation::standalone("");
+    server.change("echo SERVER_JVMFLAGS=-Dzookeeper.extendedTypesEnabled=true >conf/java.env");
+    server.start();
+    server.shell("create -t 600000 /ttl").expect(0, &[]);
+    server
+        .run("mkdir other; ln -s ../conf/zoo.cfg other/; oxkeeper serve --check-config other/zoo.cfg")
+        .expect(0, &["would start"]);
+}
+
+#[test]
+fn hidden_problem_does_not_pass() {
+    let server = Installation::start_standalone("diskAlarmThresholdInMb=1000000000");
+    server.change("printf %032d 0 >data/oxkeeper.token");
+    server
+        .check_config()
+        .expect(2, &["only its user or root may see"]);
+}

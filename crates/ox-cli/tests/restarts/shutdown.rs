@@ -24,11 +24,12 @@ fn saved_tree_is_loaded_only_after_a_restore() {
     assert!(log.contains("oxkeeper.quarantine/1-memory"), "{log}");
     server.start();
     server.shell("stat /kept").expect(1, &["does not exist"]);
-    server
-        .run("oxkeeper doctor check conf/zoo.cfg")
-        .expect(4, &["DIR-4", "stopped during a files alarm"]);
-    server.stop(Signal::TERM);
-    restore_as_logged(&server, &log);
+    server.run("oxkeeper doctor check conf/zoo.cfg").expect(
+        4,
+        &["DIR-4", "stopped during a files alarm", "oxkeeper restore"],
+    );
+    // The start has overwritten the first log.
+    restore_as_logged(&server, &server.stop(Signal::TERM));
 }
 
 #[test]

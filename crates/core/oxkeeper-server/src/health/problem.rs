@@ -134,7 +134,9 @@ impl Problem {
     pub fn effect(&self) -> Effect {
         match self {
             Self::LostFile { .. } | Self::Restart { .. } => Effect::NextStart,
-            Self::UnwritableDirectory | Self::Unreachable { .. } => Effect::NextElection,
+            Self::UnwritableDirectory | Self::Unreachable { .. } | Self::NotConnectedToLeader => {
+                Effect::NextElection
+            }
             _ => Effect::Serving,
         }
     }

@@ -6,7 +6,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use ox_config::Config;
+use ox_proto::{EnsembleConfig, ServerId};
 use ox_sasl::SaslCredentials;
+use ox_zab::contains_quorum;
 use serde::{Deserialize, Serialize};
 
 use crate::restart_alarm::RestartObstacle;
@@ -19,6 +21,8 @@ pub struct RunningState {
     pub data_log_dir: DataDirectory,
     /// The server ID, or `None` for a standalone server.
     pub id: Option<i64>,
+    /// Whether the server is a member that is no quorum by itself.
+    needs_peers: bool,
     has_ttl_nodes: bool,
     /// Present if the server authenticates its peers, and accepts its own credentials.
     learners: Option<AcceptedLearners>,
@@ -42,8 +46,13 @@ struct AcceptedLearners {
 }
 
 impl RunningState {
-    /// Returns the state of a server that runs with `config` in this working directory.
-    pub(crate) fn of_server(config: &Config, has_ttl_nodes: bool) -> Self {
+    /// Returns the state of a server that runs with `config` in this working directory. `members`
+    /// is its current ensemble, which a reconfiguration may have changed.
+    pub(crate) fn of_server(
+        config: &Config,
+        members: Option<&EnsembleConfig>,
+        has_ttl_nodes: bool,
+    ) -> Self {
         let learners = config.sasl.quorum.as_ref().map(|sasl| {
             let salt = rand::random();
             AcceptedLearners {
@@ -56,6 +65,11 @@ impl RunningState {
             data_dir: DataDirectory::new(&config.data_dir),
             data_log_dir: DataDirectory::new(&config.data_log_dir),
             id: config.ensemble.as_ref().map(|ensemble| ensemble.id.0),
+            needs_peers: config
+                .ensemble
+                .as_ref()
+                .zip(members)
+                .is_some_and(|(ensemble, members)| !is_quorum_alone(members, ensemble.id)),
             has_ttl_nodes,
             learners: learners.filter(|learners| !learners.rejects(config)),
         }
@@ -65,7 +79,7 @@ impl RunningState {
     pub fn assumed_from(config: &Config) -> Self {
         Self {
             learners: None,
-            ..Self::of_server(config, false)
+            ..Self::of_server(config, None, false)
         }
     }
 
@@ -87,6 +101,11 @@ impl RunningState {
                     next: ensemble.id.0,
                 });
             }
+            (Some(id), Some(ensemble))
+                if self.needs_peers && is_quorum_alone(&ensemble.members, ensemble.id) =>
+            {
+                found.push(RestartObstacle::SoleVoter { id });
+            }
             (Some(_), Some(_)) => {
                 let mut learners = self.learners.iter();
                 if learners.any(|learners| learners.rejects(next)) {
@@ -100,6 +119,10 @@ impl RunningState {
         }
         found
     }
+}
+
+fn is_quorum_alone(members: &EnsembleConfig, id: ServerId) -> bool {
+    contains_quorum(members, &[id].into())
 }
 
 impl DataDirectory {
@@ -116,7 +139,8 @@ impl DataDirectory {
         }
     }
 
-    fn compare(&self, key: &str, next: &Path) -> Option<RestartObstacle> {
+    /// Returns the obstacle if the setting `key` would lead to another directory.
+    pub fn compare(&self, key: &str, next: &Path) -> Option<RestartObstacle> {
         let next = Self::new(next);
         let is_same = Path::new(&self.path) == Path::new(&next.path)
             || (self.file_id.is_some() && self.file_id == next.file_id);

@@ -37,6 +37,7 @@ pub use crate::security::tls_acceptor::TlsAcceptor;
 pub use crate::security::tls_reload::TlsStores;
 pub use crate::status::{ServerStatus, StatusCell};
 pub use crate::storage::ServerStorage;
+pub use crate::storage::last_copy::describe_saved_tree;
 pub use crate::storage::snapshot::take_snapshot;
 pub use core_handle::CoreHandle;
 pub use local_session::RequestError;

@@ -3,14 +3,17 @@
 //! Invariants: the core has stopped, so the snapshot needs no log. It is written to a quarantine
 //! entry, because the directory may by now be on another volume, or belong to another server.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use ox_store::{IncrementalSnapshot, SnapshotProgress};
-use ox_txnlog::quarantine::{QuarantineEntry, QuarantineReason};
-use ox_txnlog::{DirLock, SnapshotCompression, SnapshotError, error_chain, shell_quote};
+use ox_txnlog::quarantine::{QuarantineEntry, QuarantineReason, list_entries};
+use ox_txnlog::{
+    DataDirs, DirLock, SnapshotCompression, SnapshotError, error_chain, list_snapshot_files,
+    shell_quote,
+};
 use tokio::sync::oneshot;
 
 use super::ServerStorage;
@@ -44,7 +47,16 @@ pub(crate) async fn save_if_files_are_lost(
         if let Some(fault) = storage.dirs.inventory().check_until_conclusive() {
             tracing::warn!("saving the tree before stopping, because {fault}");
             match save(&storage, creates_dirs, deadline) {
-                Ok(entry) => log_restore_steps(&storage, &entry),
+                Ok(entry) => {
+                    let steps = describe_saved_tree(&storage.dirs, &entry);
+                    tracing::error!(
+                        "{}",
+                        steps.unwrap_or_else(|| format!(
+                            "saved the tree in {}",
+                            entry.path().display()
+                        ))
+                    );
+                }
                 Err(error) => log_failure(&error),
             }
         }
@@ -63,13 +75,12 @@ pub(crate) async fn save_if_files_are_lost(
     }
 }
 
-/// Returns the path of the new entry.
 fn save(
     storage: &ServerStorage,
     creates_dirs: bool,
     deadline: Instant,
-) -> Result<PathBuf, SaveError> {
-    let data_dir = data_dir(storage);
+) -> Result<QuarantineEntry, SaveError> {
+    let data_dir = data_dir(&storage.dirs);
     if !data_dir.is_dir() {
         return Err(SaveError::NoDataDir);
     }
@@ -91,22 +102,24 @@ fn save(
         image.write_buffered_chunk()?;
     }
     image.finish()?;
-    Ok(entry.path())
+    Ok(entry)
 }
 
-fn data_dir(storage: &ServerStorage) -> &Path {
-    let snap = &storage.dirs.snap;
-    snap.parent().unwrap_or(snap)
+fn data_dir(dirs: &DataDirs) -> &Path {
+    dirs.snap.parent().unwrap_or(&dirs.snap)
 }
 
-fn log_restore_steps(storage: &ServerStorage, entry: &Path) {
-    let zxid = storage.database.read().tree.last_applied_zxid();
+/// Names a saved tree, and the commands that restore it. Returns `None` for any other entry of `dirs`.
+pub fn describe_saved_tree(dirs: &DataDirs, entry: &QuarantineEntry) -> Option<String> {
+    if entry.reason != QuarantineReason::Memory {
+        return None;
+    }
+    let zxid = list_snapshot_files(&entry.dirs).ok()?.first()?.zxid;
     let quote = |path: &Path| shell_quote(&std::path::absolute(path).unwrap_or(path.to_owned()));
-    let data_dir = data_dir(storage);
     // A restore ignores the directories with this prefix.
-    let saved = quote(&data_dir.join(format!("version-2.saved-{zxid}")));
-    let mut commands = vec![format!("mv {} {saved}", quote(entry))];
-    for dir in storage.dirs.distinct_dirs() {
+    let saved = quote(&data_dir(dirs).join(format!("version-2.saved-{zxid}")));
+    let mut commands = vec![format!("mv {} {saved}", quote(&entry.path()))];
+    for dir in dirs.distinct_dirs() {
         let old = quote(&dir.with_added_extension(format!("before-{zxid}")));
         commands.push(format!(
             "mkdir -p {0} && mv {0} {old} && mkdir {0}",
@@ -115,14 +128,24 @@ fn log_restore_steps(storage: &ServerStorage, entry: &Path) {
     }
     commands.push(format!(
         "oxkeeper restore {saved} --at {zxid} --to {}",
-        quote(data_dir)
+        quote(data_dir(dirs))
     ));
-    tracing::error!(
-        "stopped during a files alarm, and saved the tree in {}. The next start does not load it \
-         (oxkeeper doctor explain LOG-5). To restore it, stop the server, and run as its user: {}",
-        entry.display(),
+    Some(format!(
+        "the server was stopped during a files alarm, and saved its tree in {}. A start does not load it, \
+         and it may be the only copy of acknowledged writes (oxkeeper doctor explain LOG-5). To restore \
+         it, stop the server, and run as its user: {}",
+        entry.path().display(),
         commands.join(" && ")
-    );
+    ))
+}
+
+/// Repeats the steps at a start, which may overwrite the log of the server that has saved the tree.
+pub(crate) fn log_saved_trees(dirs: &DataDirs) {
+    for entry in list_entries(dirs).unwrap_or_default() {
+        if let Some(steps) = describe_saved_tree(dirs, &entry) {
+            tracing::warn!("{steps}");
+        }
+    }
 }
 
 fn log_failure(error: &SaveError) {

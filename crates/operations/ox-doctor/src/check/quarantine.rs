@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use ox_server::service::describe_saved_tree;
 use ox_txnlog::quarantine::{QuarantineReason, list_entries};
 use ox_txnlog::{DataDirs, IoContext, IoFailure, list_snapshots, shell_quote};
 
@@ -39,12 +40,7 @@ pub(super) fn report_quarantined_files(
             continue;
         }
         let names = Vec::from_iter(roots.iter().map(|root| shell_quote(root)));
-        if entry.reason == QuarantineReason::Memory {
-            let what = format!(
-                "the server was stopped during a files alarm, and saved its tree in {}. It may hold \
-                 writes that are missing now; the server logged how to restore it",
-                shell_quote(&entry.path())
-            );
+        if let Some(what) = describe_saved_tree(dirs, &entry) {
             warn(&entry.path(), what);
             continue;
         }

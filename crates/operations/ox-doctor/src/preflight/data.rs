@@ -10,11 +10,11 @@ use std::path::Path;
 use ox_admin::cluster::{ClusterStatus, MemberStatus};
 use ox_cluster::lost_files::{describe_rescue, own_member};
 use ox_command::memory_budget::run_within_memory_budget;
-use ox_config::Config;
+use ox_config::{Config, read_my_id};
 use ox_proto::{DataState, ServerId};
 use ox_server::health::Problem;
 use ox_server::preflight::{
-    DataDirectory, RunningState, is_repair_requested, load_data, may_have_lost_files,
+    DataDirectory, LoadedData, RunningState, is_repair_requested, load_data, may_have_lost_files,
 };
 use ox_server::service::RestartObstacle;
 use ox_store::describe_data_state;
@@ -37,16 +37,21 @@ const MOVE_STEPS: &str = "1. Do not restart the server: a copy of its directorie
     server's process.\n3. Only then copy the old directories again, replacing the earlier copy.\n4. Start \
     the server.";
 
-/// Compares the next start with the running server. `next` is `None` if the configuration is invalid.
+/// Compares the next start with the running server. `next` is `None` if the configuration is invalid,
+/// in which case only its `data_dir` is known.
 pub(super) fn check_running(
     server: &RunningServer,
     next: Option<&Config>,
+    data_dir: Option<&Path>,
     caller: Caller,
     verdict: &mut Verdict,
 ) {
     let state = next.map(|next| server.state(next));
     let changes = match (state.as_ref().zip(next), &server.answer) {
         (Some((state, next)), _) => state.compare(next),
+        (None, Answer::Report(report)) if report.changes.is_empty() => {
+            Vec::from_iter(data_dir.and_then(|dir| report.state.data_dir.compare("dataDir", dir)))
+        }
         (None, Answer::Report(report)) => report.changes.clone(),
         (None, Answer::Alarms(_) | Answer::Silent(_)) => Vec::new(),
     };
@@ -153,7 +158,10 @@ fn has_healthy_peers(status: &ClusterStatus) -> bool {
 fn can_rejoin(next: &Config, verdict: &mut Verdict) -> bool {
     let obstacle = match load(next, verdict) {
         Some(Err(obstacle)) => obstacle,
-        Some(Ok(state @ DataState::Fenced(_))) => {
+        Some(Ok(LoadedData {
+            state: state @ DataState::Fenced(_),
+            ..
+        })) => {
             let what = format!("the member would be fenced: {}", describe_data_state(state));
             Obstacle::new(state_fault_id(state), what, EXIT_DATA)
         }
@@ -180,8 +188,19 @@ pub(super) fn check_stored(
     }
 }
 
+/// Returns why a standalone start would not continue a server that has not said what it is.
+pub(super) fn check_standalone_start(next: &Config, verdict: &mut Verdict) -> Option<Obstacle> {
+    match load(next, verdict)? {
+        Ok(loaded) if loaded.is_former_member => {
+            let id = read_my_id(&next.data_dir)?.0;
+            Some(Obstacle::from(&RestartObstacle::Standalone { id }))
+        }
+        loaded => loaded.err(),
+    }
+}
+
 /// Loads the data as a start would. Returns `None` if this host cannot spare the memory.
-fn load(next: &Config, verdict: &mut Verdict) -> Option<Result<DataState, Obstacle>> {
+fn load(next: &Config, verdict: &mut Verdict) -> Option<Result<LoadedData, Obstacle>> {
     let next = next.clone();
     match run_within_memory_budget(move || Ok(load_data(&next))) {
         Ok(loaded) => Some(loaded.map_err(Obstacle::from)),

@@ -68,6 +68,7 @@ impl From<&RestartObstacle> for Obstacle {
             | RestartObstacle::RejectedRenewal { .. }
             | RestartObstacle::RejectedLearner
             | RestartObstacle::Standalone { .. }
+            | RestartObstacle::SoleVoter { .. }
             | RestartObstacle::OtherId { .. } => (Id::Start1, EXIT_CONFIG),
         };
         Self::new(id, obstacle.to_string(), exit_code)

@@ -71,7 +71,8 @@ fn covers(known: &Finding, problem: &Problem, new: &Finding) -> bool {
             is_problem && has_same_id
         }
         Problem::DataFault { .. } | Problem::Unreachable { .. } | Problem::NotConnectedToLeader => {
-            is_problem && has_same_id && has_same_server
+            let runs_standalone = known.cause == Some(Cause::FormerMember);
+            is_problem && (has_same_id || runs_standalone) && has_same_server
         }
         Problem::FormerMember { .. } => known.cause == new.cause && has_same_server,
         // The check of a `zoo.cfg` finds the same in the files.
