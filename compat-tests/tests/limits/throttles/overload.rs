@@ -76,12 +76,12 @@ pub(crate) fn data_above_the_memory_limit_is_loaded() -> Result<(), SkipReason> 
     server.wait_for_log("disk alarm raised");
     let config = home.path().join("zoo.cfg").display().to_string();
     let facts = ["memory alarm: the tree uses 1 MiB", "disk alarm: "];
-    for (command, code) in [
-        (["cluster", "status"], 3),
-        (["doctor", "check"], 3),
-        (["trial", "check"], 0),
+    for [tool, verb] in [
+        ["cluster", "status"],
+        ["doctor", "check"],
+        ["trial", "check"],
     ] {
-        compat_tests::programs::expect_exit(&[command[0], command[1], &config], code, &facts);
+        compat_tests::programs::expect_exit(&[tool, verb, &config], 3, &facts);
     }
     Ok(())
 }

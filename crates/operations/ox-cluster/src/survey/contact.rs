@@ -117,7 +117,7 @@ impl Contact {
         }
     }
 
-    /// Returns the status according to this server alone.
+    /// Returns the status according to only this server.
     pub(super) fn own_status(&self) -> Option<ClusterStatus> {
         if let Some(view) = self.view() {
             return Some(view.clone());
