@@ -112,7 +112,7 @@ pub(super) fn run_script(
     command.env("ZOO_LOG_DIR", home.join("logs"));
     command.env("SERVER_JVMFLAGS", site.member(id).options.join(" "));
     if site.layout.has_own_pid_file {
-        command.env("ZOOPIDFILE", home.join(site.layout.pid_file()));
+        command.env("ZOOPIDFILE", home.join("run/zookeeper_server.pid"));
     }
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.process_group(0).spawn().expect("run the script");

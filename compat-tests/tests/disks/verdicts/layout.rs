@@ -85,14 +85,6 @@ impl Layout {
         self.sasl != Sasl::None || self.has_quorum_sasl
     }
 
-    pub(super) fn pid_file(self) -> &'static str {
-        if self.has_own_pid_file {
-            "run/zookeeper_server.pid"
-        } else {
-            "data/zookeeper_server.pid"
-        }
-    }
-
     pub(super) fn store_name(self) -> &'static str {
         if self.key_store == KeyStore::Pem {
             "tls/store.pem"

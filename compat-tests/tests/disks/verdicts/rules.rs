@@ -31,8 +31,6 @@ pub(super) struct Evidence {
     pub(super) changes: Vec<Change>,
     /// Whether nothing was left in `version-2`.
     pub(super) was_emptied: bool,
-    /// Whether the caller of the script could still read the server's pid file.
-    pub(super) had_pid_file: bool,
     pub(super) alarms: Alarms,
     /// Empty if the restart was immediate.
     pub(super) verdicts: Vec<Verdicts>,
@@ -78,9 +76,7 @@ impl Evidence {
         let has_healthy_peers = self.plan.layout.is_ensemble
             && self.plan.stopped_peer.is_none()
             && !self.changes.iter().any(|change| change.is_on_all_members);
-        if !self.had_pid_file {
-            true
-        } else if self.has_changed(&[Subject::Repair]) {
+        if self.has_changed(&[Subject::Repair]) {
             false
         } else if has_moved || self.was_emptied {
             !has_healthy_peers

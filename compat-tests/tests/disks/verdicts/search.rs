@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use compat_tests::output::Capture as _;
 use compat_tests::suite::SkipReason;
 use ox_launch::{WAIT_TIMEOUT, parse_mode};
 use rand::rngs::StdRng;
@@ -164,7 +163,6 @@ impl Search {
         };
         let old = self.daemons.remove(&id).filter(Daemon::is_running)?;
         let was_emptied = list_data_files(&self.site, id).is_empty();
-        let had_pid_file = self.can_read_pid_file();
         let (decision, new) = match restart {
             Restart::Script(caller) => {
                 let (decision, new) = self.run_restart(caller);
@@ -193,7 +191,6 @@ impl Search {
             plan: self.plan,
             changes,
             was_emptied,
-            had_pid_file,
             alarms,
             verdicts,
             decision,
@@ -217,15 +214,6 @@ impl Search {
             self.report += &verdicts.to_string();
         }
         (alarms, verdicts.into())
-    }
-
-    fn can_read_pid_file(&self) -> bool {
-        let path = self
-            .site
-            .home(self.plan.id)
-            .join(self.plan.layout.pid_file());
-        let mut cat = self.plan.restart.caller().command(&self.site, "cat".into());
-        !cat.arg(path).capture().stdout.is_empty()
     }
 
     fn run_restart(&mut self, caller: Caller) -> (Decision, Daemon) {
