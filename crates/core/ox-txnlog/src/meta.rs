@@ -60,6 +60,11 @@ pub struct StoredMetadata {
     pub restored: Option<Zxid>,
 }
 
+/// Returns whether the metadata file at `path` can be read, but is invalid.
+pub(crate) fn is_corrupt_metadata(disk: &dyn Disk, path: &Path) -> bool {
+    matches!(read_text(disk, path), Ok(Some(text)) if MetadataRecord::parse(&text).is_err())
+}
+
 /// Reads the metadata of a data directory. The legacy metadata files are read instead if Oxkeeper 0.1
 /// was the last to use the directory, or if it is an unpacked backup.
 pub fn read(dirs: &DataDirs) -> Result<StoredMetadata, IoFailure> {

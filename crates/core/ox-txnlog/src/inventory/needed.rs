@@ -16,7 +16,7 @@ use crate::format::{
     ENTRY_OVERHEAD, LENGTH_OFFSET, LOG_MAGIC, PREFIX_LENGTH, SnapshotCompression, list_log_files,
     read_i32_at, snapshot_name,
 };
-use crate::meta::METADATA_FILE_NAME;
+use crate::meta::{METADATA_FILE_NAME, is_corrupt_metadata};
 use crate::{DataDirs, EpochFiles, EpochKind, SnapshotFile, list_snapshot_files};
 
 /// The most bytes of a log that are in memory during a check.
@@ -32,7 +32,7 @@ pub(super) struct NeededFiles {
     /// The epoch files, each with a lower bound on its value.
     pub(super) epochs: Vec<(EpochKind, u32)>,
     pub(super) my_id: Option<PathBuf>,
-    /// `oxkeeper.meta`, unless it was empty at the start. It may be missing, but an empty one is corrupt.
+    /// `oxkeeper.meta`, unless it was corrupt at the start. It may be missing.
     metadata: Option<PathBuf>,
 }
 
@@ -88,7 +88,7 @@ impl NeededFiles {
         }
         files.my_id = my_id;
         let metadata = dirs.snap.join(METADATA_FILE_NAME);
-        files.metadata = (!is_empty_file(&*dirs.disk, &metadata)).then_some(metadata);
+        files.metadata = (!is_corrupt_metadata(&*dirs.disk, &metadata)).then_some(metadata);
         if let Err(error) = files.scan_history(dirs, snapshot, last) {
             tracing::warn!("the files alarm covers only the files that are written next: {error}");
         }
@@ -201,7 +201,7 @@ impl NeededFiles {
             faults.push(FaultKind::from(error).at(path));
         }
         if let Some(path) = &self.metadata
-            && is_empty_file(disk, path)
+            && is_corrupt_metadata(disk, path)
         {
             faults.push(FaultKind::Damaged.at(path));
         }
@@ -334,10 +334,6 @@ fn is_free_of_holes(reader: &mut FileReader, start: u64, end: u64) -> io::Result
         rest = rest.get(length + ENTRY_OVERHEAD..).unwrap_or_default();
     }
     Ok(true)
-}
-
-fn is_empty_file(disk: &dyn Disk, path: &Path) -> bool {
-    disk.length(path).is_ok_and(|length| length == 0)
 }
 
 fn compare_length(found: u64, written: u64) -> Result<(), FaultKind> {

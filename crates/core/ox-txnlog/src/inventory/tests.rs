@@ -94,10 +94,12 @@ fn alarm_needs_two_consecutive_failures() {
 }
 
 #[test]
-fn emptied_metadata_file_raises_the_alarm() {
+fn truncated_metadata_file_raises_the_alarm() {
     let writer = Writer::new();
-    fs::write(writer.path("oxkeeper.meta"), "").unwrap();
-    assert!(writer.alarm().unwrap().starts_with("oxkeeper.meta "));
+    for rest in ["oxkeeper-meta 1\n", ""] {
+        fs::write(writer.path("oxkeeper.meta"), rest).unwrap();
+        assert!(writer.alarm().unwrap().starts_with("oxkeeper.meta "));
+    }
     writer.delete("oxkeeper.meta");
     writer.assert_restart_loads_everything();
 }
