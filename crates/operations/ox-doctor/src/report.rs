@@ -58,6 +58,8 @@ pub struct DiagnosticReport {
     pub has_ensemble: bool,
     /// Whether a running member was seen to have a leader.
     pub has_leader: bool,
+    /// Whether a running server has reported that it is standalone, but has the data of a member.
+    pub has_former_member: bool,
     /// Each `dataDir` that has missing or corrupt files, and that a running Oxkeeper server has locked.
     pub damaged_in_use: Vec<PathBuf>,
 }

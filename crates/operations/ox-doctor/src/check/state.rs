@@ -124,7 +124,8 @@ pub(super) fn note_former_member(
 ) {
     let metadata = standalone_metadata(classify_data_dir(facts), facts, facts.tip);
     let mut causes = report.findings.iter().map(|found| found.cause);
-    if !causes.any(|cause| cause == Some(Cause::FormerMember))
+    if !report.has_former_member
+        && !causes.any(|cause| cause == Some(Cause::FormerMember))
         && let Some(zxid) = last_replicated_zxid(dirs, &metadata)
     {
         let what = describe_former_member(zxid);

@@ -4,7 +4,7 @@
 //! check that is skipped affects the exit code only if an address was given.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ox_admin::cluster::{AdminToken, ClusterStatus};
 use ox_cluster::fetch_refusals;
@@ -13,7 +13,8 @@ use ox_command::target::CheckTarget;
 use ox_config::{Config, ProblemKind, read_data_dir};
 use ox_proto::Endpoint;
 use ox_server::events::RefusalReason;
-use ox_toolkit::oxkeeper_process::is_draft_config;
+use ox_server::health::Problem;
+use ox_toolkit::oxkeeper_process::{OxkeeperProcess, is_draft_config};
 use ox_toolkit::time::format_local_time;
 
 use super::network::TcpNetwork;
@@ -45,7 +46,12 @@ pub(super) fn check_servers(
             CheckTarget::Config(path, config) => {
                 lines = lines.or(config.ensemble.as_ref().map(|ensemble| &ensemble.members));
                 match locate_server(path, config, options) {
-                    Ok(at) => configs.push((path, Some(config), config.data_dir.clone(), at)),
+                    Ok(at) => configs.push((
+                        path,
+                        Some(config),
+                        find_running_dir(path).unwrap_or_else(|| config.data_dir.clone()),
+                        at,
+                    )),
                     Err(why) => report.notes.push(describe_skipped(path, &why)),
                 }
             }
@@ -53,7 +59,7 @@ pub(super) fn check_servers(
             CheckTarget::InvalidConfig(path, errors) if path.is_file() => {
                 let mut kinds = errors.problems.iter().map(|problem| &problem.kind);
                 let lacks_id = kinds.any(|kind| matches!(kind, ProblemKind::MissingMyId(_)));
-                if let Some(data_dir) = read_data_dir(path)
+                if let Some(data_dir) = find_running_dir(path).or_else(|| read_data_dir(path))
                     && (lacks_id || data_dir.join(AdminToken::FILE_NAME).exists())
                     && let Ok((at, _)) = locate_client_port(&path.to_string_lossy(), options)
                 {
@@ -93,6 +99,10 @@ pub(super) fn check_servers(
         });
     }
     let statuses = check_ensemble(&servers, lines, &network, &mut report);
+    let members = statuses.iter().flat_map(|status| &status.members);
+    let mut problems = members.flat_map(|member| &member.problems);
+    report.has_former_member =
+        problems.any(|problem| matches!(problem, Problem::FormerMember { .. }));
     if let Some(why) = network.describe_missing_tls(&addresses) {
         (report.findings, report.unchecked) = (Vec::new(), vec![why]);
     }
@@ -140,6 +150,14 @@ fn report_refusals(config: &Path, now_ms: i64, report: &mut DiagnosticReport) {
         notes.push("'oxkeeper cluster events zoo.cfg' lists more refusals".to_owned());
     }
     report.notes.extend(notes);
+}
+
+/// Returns the `dataDir` of the server that was started with the file `path`, which may have been edited.
+fn find_running_dir(path: &Path) -> Option<PathBuf> {
+    let mut dirs = OxkeeperProcess::find_started_with(path)?
+        .data_dir_candidates()
+        .into_iter();
+    dirs.find(|dir| dir.join(AdminToken::FILE_NAME).exists())
 }
 
 fn locate_server(
