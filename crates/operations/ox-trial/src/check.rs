@@ -33,7 +33,7 @@ use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 use ox_toolkit::apache_process::{find_apache_process, is_running_with, was_started_with};
-use ox_toolkit::oxkeeper_process::OxkeeperProcess;
+use ox_toolkit::oxkeeper_process::{OxkeeperProcess, is_draft_config};
 use ox_txnlog::CallerError;
 
 use canary::Canary;
@@ -83,7 +83,9 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
     if report.is_running
         && let Some(config) = &config
     {
-        restart::check(&path, config, &mut report);
+        let has_same_settings =
+            arguments.properties.is_empty() && !is_draft_config(&path, &config.data_dir);
+        restart::check(&path, config, has_same_settings, &mut report);
     }
     if let Some(TreeAgreement::Different(finding) | TreeAgreement::Unknown(finding)) =
         config.and_then(|config| compare_members(&config, report.is_serving))

@@ -34,7 +34,8 @@ enum Outcome {
 }
 
 /// Checks the restart of the running member whose configuration is in `path`.
-pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
+/// `has_same_settings` says whether the check is for the file and the options that it runs with.
+pub(super) fn check(path: &Path, config: &Config, has_same_settings: bool, report: &mut Report) {
     let (address, tls) = locate_client_port(path, config);
     let token = AdminToken::read(&config.data_dir.join(AdminToken::FILE_NAME)).ok();
     let Some(ensemble) = &config.ensemble else {
@@ -54,7 +55,7 @@ pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
                 &transport,
             );
             for own in survey.others.iter().flat_map(|status| &status.members) {
-                report_problems(&own.problems, report);
+                report_problems(&own.problems, has_same_settings, report);
             }
         }
         if let Some(Mode::Leader | Mode::Follower | Mode::Observer) = report.mode {
@@ -73,7 +74,7 @@ pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
     if report.runs_oxkeeper
         && let Some(own) = others.iter().find(|member| member.id == ensemble.id)
     {
-        report_problems(own.problems(), report);
+        report_problems(own.problems(), has_same_settings, report);
     }
     if !is_voter {
         return;
@@ -127,11 +128,16 @@ pub(super) fn check(path: &Path, config: &Config, report: &mut Report) {
 }
 
 /// Reports the problems that the server's status lists.
-fn report_problems(problems: &[Problem], report: &mut Report) {
+fn report_problems(problems: &[Problem], has_same_settings: bool, report: &mut Report) {
     for problem in problems {
         let what = format!("the running server reports: {problem}");
         let remedy = "run 'oxkeeper doctor check zoo.cfg', and follow its steps before a restart";
-        if matches!(problem, Problem::LostFile { .. }) {
+        let blocks_restart = match problem {
+            Problem::LostFile { .. } => true,
+            Problem::Restart { .. } => has_same_settings,
+            _ => false,
+        };
+        if blocks_restart {
             report.add_blocker(what, remedy);
         } else {
             report.add_warning(what, remedy);
