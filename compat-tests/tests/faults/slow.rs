@@ -224,7 +224,8 @@ pub(crate) fn wrong_clock_is_reported_by_every_member() -> Result<(), SkipReason
         assert!(status.stdout.contains("s behind the median"), "{status:?}");
         let doctor = run_oxkeeper(&["doctor", "check", &config]).text();
         assert_eq!(doctor.matches(": its clock is ").count(), 1, "{doctor}");
-        assert!(doctor.contains("server.3: its clock is 43"), "{doctor}");
+        let expected = format!("{}: its clock is 43", ensemble.client_address(3));
+        assert!(doctor.contains(&expected), "{doctor}");
     }
     Ok(())
 }
