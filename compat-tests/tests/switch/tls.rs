@@ -133,7 +133,10 @@ pub(super) fn wildcard_member_is_verified_by_its_configured_host() -> Result<(),
     // Member 1 now has the host of member 3 only in zoo.cfg.bak.
     let _second = [1, 3].map(|id| members.start(id));
     members.wait_for_output(1, "status", "Mode: ");
-    let text = run_tool(&members.home(1), "trial check", 0);
+    // Member 2 is down, so the restart would cost the quorum.
+    let text = run_tool(&members.home(1), "trial check", 3);
+    assert!(text.contains("blocked: 1 blocker"), "{text}");
+    assert!(text.contains("would cost the quorum"), "{text}");
     assert!(
         text.contains("would accept the quorum certificate of server.2")
             && !text.contains("certificate of server.3"),
