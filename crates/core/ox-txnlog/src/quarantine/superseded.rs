@@ -140,7 +140,7 @@ mod tests {
     use crate::quarantine::tests::create_test_history;
     use crate::testing::{TestDir, encode_log, error_payload};
 
-    /// Creates entries 1 to 9, one for each reason, and the contained entries 10 and 11.
+    /// Creates entries 1 to 10, one for each reason, and the contained entries 11 and 12.
     fn create_entries() -> TestDir {
         let test_dir = create_test_history();
         for (reason, _) in QuarantineReason::REASON_NAMES {
@@ -159,20 +159,20 @@ mod tests {
     /// Returns the numbers of the superseded entries, and asserts that all others remain.
     fn remaining(dirs: &DataDirs) -> Vec<u64> {
         let numbers = Vec::from_iter(list_entries(dirs).unwrap().iter().map(|it| it.number));
-        assert_eq!(numbers[..8], [1, 2, 3, 4, 5, 6, 7, 8]);
-        numbers[8..].to_vec()
+        assert_eq!(numbers[..9], [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+        numbers[9..].to_vec()
     }
 
     #[test]
     fn purge_deletes_only_contained_entries_once_enough_snapshots_follow() {
         let test_dir = create_entries();
         purge_old_files(&test_dir.dirs, 4).unwrap();
-        assert_eq!(remaining(&test_dir.dirs), [9, 10, 11]);
+        assert_eq!(remaining(&test_dir.dirs), [10, 11, 12]);
         purge_old_files(&test_dir.dirs, 3).unwrap();
-        assert_eq!(remaining(&test_dir.dirs), [9, 11]);
+        assert_eq!(remaining(&test_dir.dirs), [10, 12]);
         test_dir.write_snapshot(9, 9);
         purge_old_files(&test_dir.dirs, 3).unwrap();
-        assert_eq!(remaining(&test_dir.dirs), [9]);
+        assert_eq!(remaining(&test_dir.dirs), [10]);
     }
 
     #[test]
@@ -180,12 +180,12 @@ mod tests {
         let (test_dir, hour) = (create_entries(), Duration::from_secs(3600));
         let (dirs, due) = (&test_dir.dirs, SystemTime::now() + MIN_AGE);
         delete_expired_entries(dirs, due - hour).unwrap();
-        assert_eq!(remaining(dirs), [9, 10, 11]);
+        assert_eq!(remaining(dirs), [10, 11, 12]);
         for file in list_snapshot_files(dirs).unwrap() {
             fs::write(file.path, "corrupt").unwrap();
         }
         delete_expired_entries(dirs, due + hour).unwrap();
-        assert_eq!(remaining(dirs), [9, 10, 11]);
+        assert_eq!(remaining(dirs), [10, 11, 12]);
         test_dir.write_snapshot(9, 9);
         delete_expired_entries(dirs, due + hour).unwrap();
         assert!(remaining(dirs).is_empty());
