@@ -271,16 +271,16 @@ pub(crate) fn tcp_health_checks_are_not_logged() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     let (quorum, election) = ensemble.peer_ports(1);
     let connect = |port| TcpStream::connect(loopback_address(port)).expect("connect");
-    // Returns the line about a connection, once it is closed.
+    // Returns the line about a connection, once it is closed. An earlier one may have had its address.
     let log_line = |stream: TcpStream| {
         let address = stream.local_addr().expect("a connected socket").to_string();
+        let earlier = ensemble.read_log(1).len();
         drop(stream);
         let is_about = |line: &&str| line.contains("handshake") && line.contains(&address);
         wait_for(&address, || {
-            ensemble
-                .read_log(1)
+            ensemble.read_log(1)[earlier..]
                 .lines()
-                .rfind(is_about)
+                .find(is_about)
                 .map(str::to_owned)
         })
     };
