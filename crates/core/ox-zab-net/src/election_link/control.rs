@@ -48,6 +48,9 @@ pub enum MemberCallError {
     /// The target refused the call for the given reason.
     #[error("refused the request: {0}")]
     Refused(String),
+    /// The target failed to connect to this member's election port, as it would at an election.
+    #[error("refused the request: {0}")]
+    NoConnectionBack(String),
     /// The request exceeds
     /// [`MemberChannel::MAX_REQUEST_BYTES`](crate::MemberChannel::MAX_REQUEST_BYTES).
     #[error("the request exceeds {MAX_REQUEST_BYTES} bytes")]

@@ -35,6 +35,9 @@ const MAX_RUNNING_HANDLERS: usize = 8;
 /// The time after which an incoming call is aborted, whatever the caller's timeout.
 const MAX_CALL_TIME: Duration = Duration::from_secs(120);
 
+/// The refusal of an announcement by a member that is overloaded. It is part of the protocol.
+const BUSY: &str = "too many requests are in progress";
+
 type Nonce = [u8; 32];
 type ResponseFuture = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
 
@@ -173,7 +176,13 @@ impl MemberChannel {
             Ok(stream) = connected_back => stream,
             // The first connection carries nothing but a refusal.
             frame = control::read_frame(&mut first, 0) => {
-                return Err(frame.err().unwrap_or(MemberCallError::Unsupported));
+                return Err(match frame {
+                    Err(MemberCallError::Refused(reason)) if reason != BUSY => {
+                        MemberCallError::NoConnectionBack(reason)
+                    }
+                    Err(error) => error,
+                    Ok(_) => MemberCallError::Unsupported,
+                });
             }
         };
         control::write_frame(&mut second, &Ok(request)).await?;
@@ -227,8 +236,7 @@ pub(super) async fn on_announced(
     header: Header,
 ) {
     let Ok(_permit) = mesh.channel.incoming.try_acquire() else {
-        let reason = "too many requests are in progress".to_owned();
-        return control::send_reply(mesh, &mut first, Err(reason)).await;
+        return control::send_reply(mesh, &mut first, Err(BUSY.to_owned())).await;
     };
     match fetch_request(mesh, &header).await {
         Ok((second, request)) => {

@@ -121,8 +121,10 @@ impl ClusterService {
                         member.source = Source::Peers;
                     }
                     match (error, member.role) {
-                        // The member has failed to connect back, as it would at the next election.
-                        (MemberError::Call(error @ MemberCallError::Refused(_)), Some(_)) => {
+                        (
+                            MemberError::Call(error @ MemberCallError::NoConnectionBack(_)),
+                            Some(_),
+                        ) => {
                             member.problems.push(unreachable(error));
                         }
                         (_, Some(_)) => {}

@@ -138,6 +138,19 @@ async fn size_limits_are_enforced() {
 }
 
 #[tokio::test]
+async fn only_a_failure_to_connect_back_is_reported_as_such() {
+    let (own, other) = start_pair([None, None]).await;
+    let without_handler = own.call(OTHER_ID, b"").await;
+    assert!(matches!(without_handler, Err(MemberCallError::Refused(_))));
+    other.set_other_port(OWN_ID, other.port);
+    let misdirected = own.call(OTHER_ID, b"").await;
+    assert!(matches!(
+        misdirected,
+        Err(MemberCallError::NoConnectionBack(_))
+    ));
+}
+
+#[tokio::test]
 async fn process_that_claims_a_member_id_is_refused() {
     let (own, other) = start_pair([None, None]).await;
     // A request from the impostor, if it were read, would be echoed to it.
