@@ -188,20 +188,22 @@ can_write() {
   [ -d "$path" ] && [ -w "$path" ] && [ -x "$path" ]
 }
 
-# Leaves a running server alone if the next one would not start as this user, or would lose data. Sets
+# Checks the next start, and sets `report`, `status`, and `found` to the running server's process. Sets
 # `unrecorded_pid` to a server that `start` has started, and that the pid file no longer names.
-check_before_restart() {
-  local report status found
+run_check() {
   report="$(OXKEEPER_CHECK_AS_CALLER=1 "${command[@]}" --check-config 2>&1)"
   status=$?
   found="$(sed -n 's/^server process: \([0-9]*\)$/\1/p' <<< "$report")"
-  if ! serves_here "$(recorded_pid)"; then
-    [ -n "$found" ] || grep -qx 'data at risk' <<< "$report" || return 0
-    # Any other server belongs to a supervisor.
-    if [[ "$(readlink "/proc/$found/fd/2")" == */zookeeper-*-server-*.out* ]]; then
-      unrecorded_pid="$found"
-    fi
+  # Any other server belongs to a supervisor.
+  if ! serves_here "$(recorded_pid)" && [[ "$(readlink "/proc/$found/fd/2")" == */zookeeper-*-server-*.out* ]]; then
+    unrecorded_pid="$found"
   fi
+}
+
+# Leaves a running server alone if the next one would not start as this user, or would lose data.
+check_before_restart() {
+  run_check
+  [ -n "$found" ] || serves_here "$(recorded_pid)" || grep -qx 'data at risk' <<< "$report" || return 0
   local failure=""
   if [ "$status" -ne 0 ]; then
     failure="$(grep -vx -e 'server process: .*' -e 'data at risk' <<< "$report")"
@@ -245,6 +247,7 @@ print_command() {
   echo "${quoted[@]}"
 }
 
+unrecorded_pid=""
 case "$verb" in
   start)
     start
@@ -264,13 +267,13 @@ case "$verb" in
     exec "${command[@]}" --check-config
     ;;
   stop)
-    stop
+    serves_here "$(recorded_pid)" || run_check
+    stop "$unrecorded_pid"
     ;;
   version)
     "$OXKEEPER" version
     ;;
   restart)
-    unrecorded_pid=""
     check_before_restart
     stop "$unrecorded_pid" || exit 1
     start
