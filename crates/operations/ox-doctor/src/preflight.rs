@@ -9,6 +9,7 @@
 mod access;
 mod data;
 mod obstacle;
+mod peers;
 mod running_server;
 mod verdict;
 
@@ -30,6 +31,7 @@ pub(crate) use access::check_dirs_as_owner;
 pub use access::{check_as_caller, check_as_server};
 pub(crate) use obstacle::EXIT_CONFIG;
 pub use obstacle::Obstacle;
+pub use peers::{PeerCertificate, has_unknown_host};
 pub use verdict::{Caller, Verdict};
 
 /// The settings of the next start, and what keeps it from working.
@@ -164,6 +166,11 @@ impl Check<'_> {
         }
         let next = config.as_ref().ok();
         data::check_running(server, next, self.data_dir, self.caller, &mut self.verdict);
+        // The doctor reports this with the status.
+        if has_answered && self.caller != Caller::Doctor {
+            let obstacle = next.and_then(peers::check_certificates);
+            self.verdict.obstacles.extend(obstacle);
+        }
         let is_invalid = config
             .as_ref()
             .is_err_and(|errors| !errors.problems.is_empty());

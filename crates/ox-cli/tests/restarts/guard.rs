@@ -54,6 +54,14 @@ fn standalone_server_is_not_restarted_on_a_copy() {
 }
 
 #[test]
+fn server_is_stopped_after_its_data_directory_was_edited() {
+    let server = Installation::start_standalone("");
+    server.change("echo dataDir=$PWD/other >>conf/zoo.cfg");
+    server.run("zkServer.sh stop").expect(0, &["STOPPED"]);
+    assert_eq!(server.pid(), None);
+}
+
+#[test]
 fn other_path_to_the_same_directory_is_no_move() {
     let server = Installation::start_standalone("");
     server.change("ln -s data link; echo dataDir=$PWD/link >>conf/zoo.cfg");
@@ -168,6 +176,35 @@ fn quorum_password_must_be_rotated_in_steps() {
         .expect_none_of(&["third"]);
     member.wait_for_log("restart alarm raised: the next start would use QuorumLearner");
     member.change(&write_jaas(BOTH_USERS, "b", "second"));
+    member.expect_restart();
+}
+
+#[test]
+fn member_that_would_reject_its_peers_is_not_restarted() {
+    let issued = tempfile::tempdir().unwrap();
+    let issued = issued.path().display();
+    // Each certificate is its own authority.
+    let install = |name: &str| {
+        let path = format!("{issued}/{name}");
+        format!(
+            "[ -f {path}.pem ] || openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+             -subj /CN={name} -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1 \
+             -keyout {path}.key -out {path}.pem
+             cat {path}.key {path}.pem >key.pem; cp {path}.pem trust.pem"
+        )
+    };
+    let settings = "sslQuorum=true\nssl.quorum.keyStore.location=key.pem\n\
+                    ssl.quorum.trustStore.location=trust.pem";
+    let ([member, second, _third], _ports) =
+        Installation::start_ensemble(settings, &install("first"));
+    member.check_config().expect(0, &[]);
+    assert!(!second.read_log().contains("handshake failed"));
+    member.change(&install("second"));
+    member.expect_refusal(&[
+        "would reject the quorum certificate of server.2",
+        STOP_AND_START,
+    ]);
+    member.change(&install("first"));
     member.expect_restart();
 }
 

@@ -63,7 +63,11 @@ async fn accept_handshake(
         is_health_check = ox_net::is_tcp_health_check(&stream).await;
         let mut stream = tls::accept_tls(mesh.settings.tls.as_deref(), stream).await?;
         let mut first = [0; control::MAGIC.len()];
-        stream.read_exact(&mut first).await?;
+        // A check of the certificate closes the connection after the TLS handshake.
+        let first_byte = stream.read_u8().await;
+        is_health_check = first_byte.as_ref().is_err_and(is_closed);
+        first[0] = first_byte?;
+        stream.read_exact(&mut first[1..]).await?;
         let greeting = if first == control::MAGIC {
             Greeting::Control(control::accept(&mesh, &mut stream).await?)
         } else {
@@ -100,6 +104,13 @@ async fn accept_handshake(
         tracing::warn!(%from, %error, "election handshake failed")
     }
     None
+}
+
+fn is_closed(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+    )
 }
 
 fn on_accepted(mesh: &Arc<SharedElectionState>, incoming: AcceptedConnection) {
