@@ -27,5 +27,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
     let seeds = first..first + count_from_env("OX_VERDICTS", 6);
     let seeds =
         seeds.map(|seed| TestCase::new(format!("seed_{seed:03}"), move || run_seed(seed as u64)));
-    seeds.chain(alarm::tests()).collect()
+    let rules = TestCase::new(
+        "other_blockers_are_false_objections",
+        rules::other_blockers_are_false_objections,
+    );
+    seeds.chain([rules]).chain(alarm::tests()).collect()
 }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use compat_tests::suite::SkipReason;
+
 use super::changes::{Change, Subject};
 use super::launcher::Caller;
 use super::outcome::Outcome;
@@ -31,6 +33,8 @@ pub(super) struct Evidence {
     pub(super) changes: Vec<Change>,
     /// Whether nothing was left in `version-2`.
     pub(super) was_emptied: bool,
+    /// Whether the tree has a TTL node, and `zoo.cfg` no longer allows clients to create one.
+    pub(super) has_disabled_ttl: bool,
     pub(super) alarms: Alarms,
     /// Empty if the restart was immediate.
     pub(super) verdicts: Vec<Verdicts>,
@@ -141,7 +145,9 @@ impl Evidence {
             if problems.any(|found| START_FAULTS.iter().any(|id| found["id"] == *id)) {
                 tools.push("the doctor");
             }
-            if verdicts.trial.code() == PROBLEM {
+            if verdicts.trial.code() == PROBLEM
+                && !blocks_only_ttl_clients(&verdicts.trial.stdout, self.has_disabled_ttl)
+            {
                 tools.push("trial check");
             }
         }
@@ -167,6 +173,24 @@ impl Evidence {
         let mut changes = self.changes.iter();
         changes.any(|change| subjects.contains(&change.subject))
     }
+}
+
+/// Returns whether the only blocker of `trial check` is true although the restart works: a member loads
+/// TTL nodes without the setting, but rejects new ones whenever it leads.
+fn blocks_only_ttl_clients(report: &str, has_disabled_ttl: bool) -> bool {
+    let blockers = Vec::from_iter(report.lines().filter(|line| line.starts_with("blocker: ")));
+    has_disabled_ttl && matches!(blockers[..], [only] if only.contains("there are TTL nodes"))
+}
+
+pub(super) fn other_blockers_are_false_objections() -> Result<(), SkipReason> {
+    let ttl = "blocker: there are TTL nodes, such as /ttl\n";
+    let other = "blocker: the data is fenced\n";
+    assert!(blocks_only_ttl_clients(ttl, true));
+    assert!(!blocks_only_ttl_clients(ttl, false));
+    for report in ["", other, &format!("{ttl}{other}")] {
+        assert!(!blocks_only_ttl_clients(report, true), "{report}");
+    }
+    Ok(())
 }
 
 /// Describes the problems of the status that the doctor does not report.

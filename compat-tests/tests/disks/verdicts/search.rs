@@ -163,6 +163,9 @@ impl Search {
         };
         let old = self.daemons.remove(&id).filter(Daemon::is_running)?;
         let was_emptied = list_data_files(&self.site, id).is_empty();
+        let allows_ttl = "grep -q ^extendedTypesEnabled conf/zoo.cfg";
+        let has_disabled_ttl = self.plan.layout.has_ttl_node
+            && !self.site.try_shell_of(id, allows_ttl).status.success();
         let (decision, new) = match restart {
             Restart::Script(caller) => {
                 let (decision, new) = self.run_restart(caller);
@@ -191,6 +194,7 @@ impl Search {
             plan: self.plan,
             changes,
             was_emptied,
+            has_disabled_ttl,
             alarms,
             verdicts,
             decision,
