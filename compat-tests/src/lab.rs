@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::ensemble::{Ensemble, EnsembleBuilder, HostNamespace};
-use crate::faults::namespaces::NETNS_DIR;
 use crate::faults::network::VirtualNetwork;
 use crate::faults::require_root_and_commands;
 use crate::faults::router::{LinkConditions, PacketRouter, Routing};
@@ -105,11 +104,9 @@ impl Lab {
         let host = self.take_hosts(1).remove(0);
         let (home, sync) = measured_syncs()?;
         let port = ReservedPort::reserve();
-        // `ip netns exec` would remount /sys, and hide the server's cgroup.
-        let namespace = format!("--net={NETNS_DIR}/{}", host.name());
-        let setup = ServerSetup::new(kind, home.path())
+        let setup = host
+            .enter_with_cgroup(ServerSetup::new(kind, home.path()))
             .with_host(host.host)
-            .with_wrapper(&["nsenter", &namespace])
             .with_config("clientPort", &port.number().to_string())
             .with_config("maxSessionTimeout", &LONG_SESSION_MS.to_string());
         Ok(Deployment {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{Ensemble, EnsembleMember};
+use crate::faults::namespaces::NETNS_DIR;
 use crate::faults::network::VirtualNetwork;
 use crate::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use crate::ports::MemberPorts;
@@ -54,6 +55,13 @@ impl HostNamespace {
         let mut command = Command::new(&self.enter[0]);
         command.args(&self.enter[1..]);
         command
+    }
+
+    /// Returns a setup whose server runs in this namespace and sees its cgroup. `ip netns exec` would
+    /// remount /sys, and hide the cgroup.
+    pub fn enter_with_cgroup(&self, setup: ServerSetup) -> ServerSetup {
+        let namespace = format!("--net={NETNS_DIR}/{}", self.name());
+        setup.with_wrapper(&["nsenter", &namespace])
     }
 }
 

@@ -50,10 +50,23 @@ impl MemoryCgroup {
 
     /// Returns whether the usage, including the page cache, has ever reached the limit.
     pub fn has_been_full(&self) -> bool {
-        let read = |name| fs::read_to_string(self.0.join(name)).unwrap_or_default();
-        let events = read("memory.events");
+        let events = self.read("memory.events");
         let count = events.lines().find_map(|line| line.strip_prefix("max "));
-        count.unwrap_or(read("memory.failcnt").trim()) != "0"
+        count.unwrap_or(self.read("memory.failcnt").trim()) != "0"
+    }
+
+    /// Returns whether the OOM killer has ever killed a process in this cgroup.
+    pub fn has_oom_kill(&self) -> bool {
+        let events = self.read("memory.events") + self.read("memory.oom_control").as_str();
+        let count = events
+            .lines()
+            .find_map(|line| line.strip_prefix("oom_kill "));
+        count.expect("the kernel counts OOM kills") != "0"
+    }
+
+    /// Returns an empty string for a file of the other cgroup version.
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.join(name)).unwrap_or_default()
     }
 }
 
