@@ -255,11 +255,11 @@ compat-workloads: SEEDS := 30
 compat-workloads: BINARY ?= $(QUICK)
 compat-workloads: OX_LANES ?= 2
 compat-workloads: $(if $(BINARY),,quick) test-programs
-compat-workloads: ## search for healthy workloads on which Apache is faster (needs root); SEEDS=30, FIRST=1, SEED=n, ONLY=plan_kazoo, BINARY=<file>
+compat-workloads: ## search for healthy workloads on which Apache is faster, and overloads that only Apache survives (needs root); SEEDS=30, FIRST=1, SEED=n, ONLY=plan_kazoo, BINARY=<file>
 	compat-tests/fetch.sh --basic
 	: >$(RATIOS)
 	trap 'compat-tests/quantiles.sh $(RATIOS)' EXIT; \
-	    OXKEEPER_BIN=$(abspath $(BINARY)) OX_WORKLOAD_RATIOS=$(RATIOS) \
+	    OXKEEPER_BIN=$(abspath $(BINARY)) OX_BUDGET_BIN=$(abspath $(BINARY)) OX_WORKLOAD_RATIOS=$(RATIOS) \
 	    OX_WORKLOADS=$(if $(SEED),1,$(SEEDS)) OX_FIRST_WORKLOAD=$(or $(SEED),$(FIRST)) \
 	    $(RUN_SUITES) $(addprefix workloads::,$(if $(SEED),seed,$(or $(ONLY),plan_ $(if $(filter-out 0,$(SEEDS)),seed))))
 

@@ -6,8 +6,8 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use compat_tests::wire::{
-    EVENT_XID, JuteReader, JuteWriter, PING_XID, Request, SESSION_EXPIRED, encode_request,
-    new_session_request, op,
+    EVENT_XID, JuteReader, JuteWriter, PING_XID, Request, SESSION_EXPIRED, connect_request,
+    encode_request, new_session_request, op, session_password,
 };
 
 use super::plan::Watch;
@@ -46,6 +46,7 @@ pub(super) struct Record {
 pub(super) struct Client<'a> {
     transport: Transport,
     requests: Requests<'a>,
+    session: i64,
     session_timeout: Duration,
     next_xid: i32,
     last_sent: Instant,
@@ -57,13 +58,25 @@ pub(super) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    /// Opens a session, and adds the recursive watch.
-    pub(super) fn connect(mut transport: Transport, requests: Requests<'a>) -> io::Result<Self> {
+    /// Opens a session or resumes the `previous` one, and adds the recursive watch.
+    pub(super) fn connect(
+        mut transport: Transport,
+        requests: Requests<'a>,
+        previous: Option<i64>,
+    ) -> io::Result<Self> {
         let timeout_ms = requests.group().session_timeout_ms;
+        let session_timeout = Duration::from_millis(timeout_ms);
         let requested = i32::try_from(timeout_ms).expect("the value is in range");
-        transport.enqueue(&new_session_request(requested))?;
-        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
-        loop {
+        let (handshake, time_limit) = match previous {
+            Some(id) => (
+                connect_request(id, &session_password(id), requested, 0),
+                session_timeout * 2 / 3,
+            ),
+            None => (new_session_request(requested), HANDSHAKE_TIMEOUT),
+        };
+        transport.enqueue(&handshake)?;
+        let deadline = Instant::now() + time_limit;
+        let session = loop {
             transport.exchange(deadline)?;
             if let Some(packet) = transport.take_packet() {
                 let mut response = JuteReader(packet);
@@ -71,16 +84,17 @@ impl<'a> Client<'a> {
                 if response.read_int() != requested {
                     return Err(io::Error::other("the session was refused"));
                 }
-                break;
+                break response.read_long();
             }
             if Instant::now() > deadline {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-        }
+        };
         let mut client = Self {
             transport,
             requests,
-            session_timeout: Duration::from_millis(timeout_ms),
+            session,
+            session_timeout,
             next_xid: 1,
             last_sent: Instant::now(),
             in_flight: VecDeque::new(),
@@ -92,6 +106,11 @@ impl<'a> Client<'a> {
         }
         client.finish_preparation()?;
         Ok(client)
+    }
+
+    /// Closes the connection, and returns the ID of the session, which stays open.
+    pub(super) fn disconnect(self) -> i64 {
+        self.session
     }
 
     /// Keeps the session alive until the run starts.
@@ -109,28 +128,35 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Issues the group's requests, beginning `offset` after the start.
-    pub(super) fn run(mut self, times: Timetable, offset: Duration) -> Record {
+    /// Issues the group's requests, beginning `offset` after the start. `burst` has the frames of the
+    /// group's burst.
+    pub(super) fn run(mut self, times: Timetable, offset: Duration, burst: &[u8]) -> Record {
         let group = self.requests.group();
         self.transport
             .set_behavior(group.reading, group.upload_bytes_per_second);
         if !group.operations.is_empty() {
-            self.free_slots.resize(group.depth, times.start + offset);
+            let slots = if group.burst { 1 } else { group.depth };
+            self.free_slots.resize(slots, times.start + offset);
         }
-        let result = self.run_until_end(times);
+        let result = self.run_until_end(times, burst);
         self.record.loss = result.err().map(|error| error.to_string());
         let unanswered = self.in_flight.iter().map(|&issued| times.end - issued);
         self.record.latencies.extend(unanswered);
         self.record
     }
 
-    fn run_until_end(&mut self, times: Timetable) -> io::Result<()> {
+    fn run_until_end(&mut self, times: Timetable, burst: &[u8]) -> io::Result<()> {
         loop {
             let now = Instant::now();
             if now >= times.end {
                 return Ok(());
             }
             while now < times.stop && self.free_slots.pop_front_if(|due| *due <= now).is_some() {
+                if self.requests.group().burst {
+                    self.last_sent = now;
+                    self.transport.enqueue(burst)?;
+                    continue;
+                }
                 let (operation, request) = self.requests.take_next();
                 if operation.is_write() {
                     self.record.writes.push(now);
@@ -189,6 +215,7 @@ impl<'a> Client<'a> {
                         self.record.events.push((writer, now));
                     }
                 }
+                _ if group.burst && self.in_flight.is_empty() => self.record.completed += 1,
                 _ => {
                     let issued = self.in_flight.pop_front().expect("a request is in flight");
                     self.record.completed += 1;

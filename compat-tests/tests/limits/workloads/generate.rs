@@ -117,7 +117,7 @@ pub(super) fn generate(seed: u64) -> Plan {
     plan
 }
 
-fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
+pub(super) fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
     *choices.choose(random).expect("there are choices")
 }
 

@@ -1,8 +1,11 @@
 //! Searches for healthy workloads on which Apache ZooKeeper is faster, over links and disks with
-//! latency. The seeds and the stored plans exist only under `make compat-workloads`.
+//! latency, and for overloads that only Apache survives. The seeds and the stored plans exist only under
+//! `make compat-workloads`.
 
 mod client;
+mod deployment;
 mod generate;
+mod overload;
 mod plan;
 mod requests;
 mod run;
@@ -34,7 +37,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         }
         let first = count_from_env("OX_FIRST_WORKLOAD", 1);
         for seed in first..first + count_from_env("OX_WORKLOADS", 0) {
-            let test = move || compare(&generate::generate(seed as u64), &format!("SEED={seed}"));
+            let test = move || compare(&plan_of_seed(seed as u64), &format!("SEED={seed}"));
             comparisons.push(TestCase::new(format!("seed_{seed:03}"), test));
         }
     }
@@ -45,20 +48,32 @@ pub(crate) fn tests() -> Vec<TestCase> {
     tests
 }
 
+fn plan_of_seed(seed: u64) -> Plan {
+    overload::generate(seed).unwrap_or_else(|| generate::generate(seed))
+}
+
 /// `selector` is the variable of `make compat-workloads` that selects this plan.
 fn compare(plan: &Plan, selector: &str) -> Result<(), SkipReason> {
-    let testbed = Testbed::start(plan)?;
+    let mut testbed = Testbed::start(plan)?;
     let mut report = format!("{selector}: {plan}\n");
     let mut comparison = Comparison::new(plan);
     for number in 1..=RUNS {
+        if number > 1 {
+            testbed.recover()?;
+        }
         let [subject, apache] = testbed.run(number);
         for (group, (ours, theirs)) in subject.iter().zip(&apache).enumerate() {
             let line = format!("   run {number}, group {group}: {ours} | Apache: {theirs}");
             writeln!(report, "{line}").expect("write to a String");
-            if number == 1 && theirs.operations > 0 {
+            if number == 1 && !plan.is_overload() && theirs.operations > 0 {
                 record_ratio(ours.operations as f64 / theirs.operations as f64);
             }
         }
+        let killed = testbed.oom_killed_members();
+        assert!(
+            killed.is_empty(),
+            "{report}the servers {killed:?} were OOM-killed\nreplay with: make compat-workloads {selector}"
+        );
         comparison.add_run(&subject, &apache);
         // Further runs can only improve the best, and worsen the worst.
         if comparison.failures().is_empty() {
@@ -68,7 +83,10 @@ fn compare(plan: &Plan, selector: &str) -> Result<(), SkipReason> {
     for difference in comparison.excused() {
         writeln!(report, "   excused: {difference}").expect("write to a String");
     }
-    print_line(format!("{report}   {}", testbed.measure_conditions()));
+    if !plan.is_overload() {
+        write!(report, "   {}", testbed.measure_conditions()).expect("write to a String");
+    }
+    print_line(report);
     drop(testbed);
     let failures = comparison.failures();
     assert!(

@@ -24,6 +24,11 @@ pub(super) struct Plan {
     /// The fixed size of the servers' socket buffers. By default, the kernel tunes them.
     pub(super) server_buffer_bytes: Option<usize>,
     pub(super) client_buffer_bytes: Option<usize>,
+    /// The memory limit of each Oxkeeper member. Apache ZooKeeper always has a heap of 512 MiB.
+    pub(super) memory_mib: Option<u64>,
+    /// The size of the znodes that no client uses.
+    pub(super) tree_megabytes: usize,
+    pub(super) fault: Option<Fault>,
     /// How long the clients issue requests.
     pub(super) duration_ms: u64,
     pub(super) groups: Vec<Group>,
@@ -41,10 +46,38 @@ impl Default for Plan {
             sync_ms: 1,
             server_buffer_bytes: None,
             client_buffer_bytes: None,
+            memory_mib: None,
+            tree_megabytes: 0,
+            fault: None,
             duration_ms: 3000,
             groups: Vec::new(),
         }
     }
+}
+
+impl Plan {
+    /// Returns whether the clients send more than the servers can process.
+    pub(super) fn is_overload(&self) -> bool {
+        self.groups.iter().any(|group| group.burst)
+    }
+
+    /// Returns the member on which the clients of `group` resume their sessions, if theirs crashes.
+    pub(super) fn destination(&self, group: &Group) -> Option<Member> {
+        let has_crash = matches!(self.fault, Some(Fault::Crash { .. }));
+        (has_crash && group.member == FAULTY_MEMBER).then_some(Member::FirstFollower)
+    }
+}
+
+pub(super) const FAULTY_MEMBER: Member = Member::SecondFollower;
+
+/// What happens to [`FAULTY_MEMBER`] at the start of a run. It lasts until the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(super) enum Fault {
+    /// Its syncs do not return.
+    StalledDisk,
+    /// It is killed, and each sync of the leader takes this long.
+    Crash { leader_sync_ms: u64 },
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -64,6 +97,9 @@ pub(super) struct Group {
     pub(super) session_timeout_ms: u64,
     /// The most requests that a client has in flight.
     pub(super) depth: usize,
+    /// Whether each client sends `depth` requests in one write, and none after them. All clients send the
+    /// same requests, so these cannot be locks. The responses are counted, but not timed.
+    pub(super) burst: bool,
     /// A client issues at most `depth` requests per interval, which bounds the CPU time.
     pub(super) interval_ms: u64,
     /// When the first client begins.
@@ -89,6 +125,7 @@ impl Default for Group {
             tls: false,
             session_timeout_ms: 30_000,
             depth: 1,
+            burst: false,
             interval_ms: 20,
             start_ms: 0,
             simultaneous: false,
@@ -209,7 +246,7 @@ pub(super) fn tests() -> Vec<TestCase> {
 
 fn printed_plan_can_be_stored() -> Result<(), SkipReason> {
     let stored = stored_plans().into_iter().map(|(_, plan)| plan);
-    for plan in stored.chain((1..100).map(super::generate::generate)) {
+    for plan in stored.chain((1..100).map(super::plan_of_seed)) {
         let parsed: Plan = serde_json::from_str(&plan.to_string()).expect("parse the plan");
         assert_eq!(parsed, plan);
     }

@@ -1,13 +1,15 @@
 //! The znodes of one run, and the requests with which a client uses them.
 
 use compat_tests::wire::{
-    EPHEMERAL, PERSISTENT, RECURSIVE_WATCH, Request, add_watch_body, create_request_body, op,
-    path_body, request,
+    EPHEMERAL, PERSISTENT, RECURSIVE_WATCH, Request, add_watch_body, create_request_body,
+    encode_request, op, path_body, request,
 };
 
 use super::plan::{Group, Operation, Plan, Watch};
 
 const LISTED_CHILDREN: usize = 10;
+/// Above the xids that a client uses before the run.
+const FIRST_BURST_XID: i32 = 100;
 
 /// The subtree of one run. Runs share no znode, so that a late write cannot affect the next one.
 #[derive(Clone, Copy)]
@@ -57,6 +59,7 @@ pub(super) fn writer_of(path: &str) -> Option<usize> {
 }
 
 /// The endless sequence of one client's requests.
+#[derive(Clone)]
 pub(super) struct Requests<'a> {
     subtree: Subtree<'a>,
     group: usize,
@@ -78,6 +81,24 @@ impl<'a> Requests<'a> {
 
     pub(super) fn group(&self) -> &'a Group {
         &self.subtree.plan.groups[self.group]
+    }
+
+    pub(super) fn plan(&self) -> &'a Plan {
+        self.subtree.plan
+    }
+
+    /// Returns the frames of the group's burst, or nothing if it has none. The clients share them,
+    /// because encoding millions of requests would take longer than the run.
+    pub(super) fn encode_burst(mut self) -> Vec<u8> {
+        let group = self.group();
+        let mut frames = Vec::new();
+        if group.burst {
+            for xid in (FIRST_BURST_XID..).take(group.depth) {
+                let (_, (opcode, body)) = self.take_next();
+                frames.extend_from_slice(&encode_request(xid, opcode, &body));
+            }
+        }
+        frames
     }
 
     /// Returns the request that adds the group's recursive watch, if it has one.

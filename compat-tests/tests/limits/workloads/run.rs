@@ -56,6 +56,8 @@ pub(super) fn run(
     for (index, group) in groups.iter().enumerate() {
         clients.extend((0..group.clients).map(|number| (index, number)));
     }
+    let encode_burst = |index| Requests::new(subtree, index, 0).encode_burst();
+    let bursts = Vec::from_iter((0..groups.len()).map(encode_burst));
     let (records, times) = thread::scope(|scope| {
         let mut starters = Vec::new();
         let mut threads = Vec::new();
@@ -65,12 +67,14 @@ pub(super) fn run(
                 let (starter, start) = channel();
                 starters.push(starter);
                 let connecting = connecting.clone();
+                let burst = bursts[index].as_slice();
                 threads.push(scope.spawn(move || {
                     let requests = Requests::new(subtree, index, number);
                     let offset = start_offset(&groups[index], number);
-                    let record = run_client(deployment, requests, offset, connecting, &start);
+                    let record =
+                        run_client(deployment, requests, burst, offset, connecting, &start);
                     record.unwrap_or_else(|error| Record {
-                        loss: Some(format!("before the start: {error}")),
+                        loss: Some(format!("before the first request: {error}")),
                         ..Record::default()
                     })
                 }));
@@ -125,20 +129,34 @@ fn start_offset(group: &Group, client: usize) -> Duration {
 fn run_client(
     deployment: &Deployment,
     requests: Requests<'_>,
+    burst: &[u8],
     offset: Duration,
     connecting: Sender<()>,
     start: &Receiver<Timetable>,
 ) -> io::Result<Record> {
     let group = requests.group();
-    let mut client = Client::connect(deployment.connect(group)?, requests)?;
+    let destination = requests.plan().destination(group);
+    let transport = deployment.connect(group, group.member)?;
+    let mut client = Client::connect(transport, requests.clone(), None)?;
     drop(connecting);
-    loop {
+    let times = loop {
         match start.recv_timeout(Duration::from_millis(group.session_timeout_ms / 6)) {
-            Ok(times) => return Ok(client.run(times, offset)),
+            Ok(times) => break times,
+            Err(RecvTimeoutError::Timeout) if destination.is_some() => {
+                // The member may have crashed already.
+                let _ = client.ping();
+            }
             Err(RecvTimeoutError::Timeout) => client.ping()?,
             Err(error) => return Err(io::Error::other(error)),
         }
+    };
+    if let Some(member) = destination {
+        let session = client.disconnect();
+        // Like the Java client's random delay, the offset spreads the reconnections.
+        thread::sleep((times.start + offset).saturating_duration_since(Instant::now()));
+        client = Client::connect(deployment.connect(group, member)?, requests, Some(session))?;
     }
+    Ok(client.run(times, offset, burst))
 }
 
 /// Each write triggers one event, and those of one writer arrive in order.

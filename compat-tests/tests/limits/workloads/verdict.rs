@@ -75,6 +75,10 @@ impl<'a> Comparison<'a> {
             if best.lost_clients > worst.lost_clients {
                 report("lost clients", &best.lost_clients, &worst.lost_clients);
             }
+            if self.plan.is_overload() {
+                // The servers compete for the CPU, so their rates and latencies are not comparable.
+                continue;
+            }
             let expected = operations_with_delay(self.plan, group, worst.operations, delay(group));
             if (best.operations as f64) < expected * MIN_RATE_RATIO {
                 report("operations", &best.operations, &worst.operations);
@@ -177,6 +181,7 @@ pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
         each_measure_fails_beyond_its_margin,
         best_run_is_compared_with_apaches_worst,
+        overload_is_judged_by_lost_clients,
         sync_is_excused_for_one_round_trip,
         sync_on_a_follower_of_three_is_not_excused,
         sync_is_excused_for_log_syncs_only_on_a_leader_with_writes,
@@ -238,6 +243,15 @@ fn best_run_is_compared_with_apaches_worst() -> Result<(), SkipReason> {
     assert_eq!(count([bad(), good()]), 4);
     assert_eq!(count([good(), good()]), 0);
     assert_eq!(count([bad(), bad()]), 0);
+    Ok(())
+}
+
+fn overload_is_judged_by_lost_clients() -> Result<(), SkipReason> {
+    let mut plan = example_plan(Operation::SetData);
+    plan.groups[0].burst = true;
+    let mut comparison = Comparison::new(&plan);
+    comparison.add_run(&[example(100, 500, 500, 1)], &[example(300, 10, 10, 0)]);
+    assert_eq!(comparison.failures(), ["group 0: lost clients 1, Apache 0"]);
     Ok(())
 }
 
