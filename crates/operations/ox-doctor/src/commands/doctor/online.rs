@@ -59,8 +59,9 @@ pub(super) fn check_servers(
             CheckTarget::InvalidConfig(path, errors) if path.is_file() => {
                 let mut kinds = errors.problems.iter().map(|problem| &problem.kind);
                 let lacks_id = kinds.any(|kind| matches!(kind, ProblemKind::MissingMyId(_)));
+                let is_running = OxkeeperProcess::find_started_with(path).is_some();
                 if let Some(data_dir) = find_running_dir(path).or_else(|| read_data_dir(path))
-                    && (lacks_id || data_dir.join(AdminToken::FILE_NAME).exists())
+                    && (lacks_id || is_running || data_dir.join(AdminToken::FILE_NAME).exists())
                     && let Ok((at, _)) = locate_client_port(&path.to_string_lossy(), options)
                 {
                     configs.push((path, None, data_dir, at));
