@@ -7,9 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Record, Timetable};
+use super::deployment::Deployment;
 use super::plan::{Group, Watch};
 use super::requests::{Requests, Subtree};
-use super::testbed::Deployment;
 
 /// More would overflow Apache's listen backlog, or time out its TLS handshakes.
 const CONCURRENT_HANDSHAKES: usize = 40;
