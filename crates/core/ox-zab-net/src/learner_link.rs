@@ -15,6 +15,7 @@ pub(crate) mod inbound;
 mod link;
 mod outbound;
 pub(crate) mod queue;
+pub(crate) mod receive_limit;
 mod run;
 mod settings;
 #[cfg(test)]

@@ -34,4 +34,5 @@ pub mod parts {
     };
     pub use crate::learner_link::inbound::{DecodeOutcome, InboundDecoder, IncomingSnapshot};
     pub use crate::learner_link::queue::{Chunk, LinkQueue, LinkWrite, QueueSizes};
+    pub use crate::learner_link::receive_limit::packet_memory;
 }

@@ -32,6 +32,8 @@ pub struct LogHistory {
     flushed: Zxid,
     /// The memory used by the entries after `flushed`.
     unflushed_bytes: usize,
+    /// The value of `unflushed_bytes` at which a learner stops receiving.
+    max_unflushed_bytes: usize,
     committed: Zxid,
     /// The number of committed entries to keep in memory, subject to `MAX_CACHED_BYTES`.
     keep: usize,
@@ -48,8 +50,9 @@ impl LogHistory {
     /// queue holds a second copy of them.
     const MAX_BACKLOG_BYTES: usize = 32 << 20;
 
-    /// The size of the unflushed entries above which a learner leaves its leader. It is not lower,
-    /// because a leader may send this much at once after a synchronization.
+    /// A learner's unflushed entries may take the available memory divided by this. With the log's queue and
+    /// the decoded transactions, they take about two and a half times as much.
+    const UNFLUSHED_DIVISOR: u64 = 8;
     const MAX_UNFLUSHED_BYTES: usize = 256 << 20;
 
     /// The approximate memory used by an unflushed entry in addition to its payload.
@@ -65,6 +68,7 @@ impl LogHistory {
             last,
             flushed: last,
             unflushed_bytes: 0,
+            max_unflushed_bytes: Self::MAX_UNFLUSHED_BYTES,
             committed: last,
             keep,
             is_ahead: false,
@@ -145,9 +149,21 @@ impl LogHistory {
         Self::MAX_BACKLOG_BYTES < self.unflushed_bytes
     }
 
-    /// Returns whether so many entries are unflushed that a learner must stop receiving more.
-    pub(crate) fn is_full(&self) -> bool {
-        Self::MAX_UNFLUSHED_BYTES < self.unflushed_bytes
+    #[inline]
+    pub(crate) fn set_available_memory(&mut self, bytes: u64) {
+        let share = usize::try_from(bytes / Self::UNFLUSHED_DIVISOR).unwrap_or(usize::MAX);
+        self.max_unflushed_bytes = share.min(Self::MAX_UNFLUSHED_BYTES);
+    }
+
+    pub(crate) fn max_unflushed_bytes(&self) -> usize {
+        self.max_unflushed_bytes
+    }
+
+    /// Returns how much more a learner may receive before its log has been flushed.
+    #[inline]
+    pub(crate) fn unflushed_room(&self) -> usize {
+        self.max_unflushed_bytes
+            .saturating_sub(self.unflushed_bytes)
     }
 
     /// Marks all entries up to and including `zxid` as committed.
@@ -207,7 +223,10 @@ impl LogHistory {
 
     /// Resets the history to a snapshot at `last_zxid`.
     pub(crate) fn reset_to_snapshot(&mut self, last_zxid: Zxid) {
-        *self = Self::new(last_zxid, self.keep);
+        *self = Self {
+            max_unflushed_bytes: self.max_unflushed_bytes,
+            ..Self::new(last_zxid, self.keep)
+        };
     }
 
     /// Asserts the invariants in debug builds.
@@ -393,10 +412,16 @@ mod tests {
         assert!(!history.is_backlogged());
         history.truncate(Zxid::new(1, 2));
         assert_eq!(history.unflushed_bytes, 0);
-        for counter in 3..=258 {
-            assert!(!history.is_full());
-            history.append(Zxid::new(1, counter), payload.clone());
+    }
+
+    #[test]
+    fn room_for_unflushed_entries_follows_the_available_memory() {
+        for (memory_mib, room_mib) in [(256, 31), (512, 63), (2048, 255), (65_536, 255)] {
+            let mut history = build_history(0, []);
+            history.set_available_memory(memory_mib << 20);
+            let payload = vec![0; (1 << 20) - LogHistory::ENTRY_OVERHEAD_BYTES];
+            history.append(Zxid::new(1, 1), payload.into());
+            assert_eq!(history.unflushed_room(), room_mib << 20);
         }
-        assert!(history.is_full());
     }
 }

@@ -295,6 +295,12 @@ impl Peer {
         self.wall_ms = wall_ms;
     }
 
+    /// Sets the memory of the process in bytes, on which [`Self::receive_room`] depends.
+    #[inline]
+    pub fn set_available_memory(&mut self, bytes: u64) {
+        self.history.set_available_memory(bytes);
+    }
+
     /// Handles one input event.
     pub fn handle_input(&mut self, now: MonotonicMs, input: PeerInput) {
         match input {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::outbound::{SendQueue, Source};
+use super::receive_limit::{ReceiveLimit, packet_memory};
 use super::settings::LinkSettings;
 
 /// Identifies a connection between a leader and a learner. IDs are never reused within a process.
@@ -28,6 +29,7 @@ impl LinkId {
 pub(super) struct SharedLinkState {
     pub(super) id: LinkId,
     pub(super) outbound: SendQueue,
+    pub(super) receive_limit: ReceiveLimit,
     /// Whether overtaking has ever been on. Fragments can still arrive after it is turned off.
     pub(super) has_negotiated: AtomicBool,
     /// The read and write timeout, in milliseconds.
@@ -44,6 +46,7 @@ impl SharedLinkState {
         let shared = Self {
             id: LinkId::next(),
             outbound: SendQueue::new(settings.max_queued_bytes),
+            receive_limit: ReceiveLimit::unlimited(),
             has_negotiated: AtomicBool::new(false),
             read_timeout: AtomicU64::new(0),
             restarted_at: Mutex::new(None),
@@ -78,11 +81,16 @@ impl SharedLinkState {
 #[derive(Debug)]
 pub struct QuorumLink {
     shared: Arc<SharedLinkState>,
+    /// The memory of all packets that the owner has taken.
+    taken_bytes: u64,
 }
 
 impl QuorumLink {
     pub(super) fn new(shared: Arc<SharedLinkState>) -> Self {
-        Self { shared }
+        Self {
+            shared,
+            taken_bytes: 0,
+        }
     }
 
     /// Returns the ID that identifies this connection in events.
@@ -151,6 +159,20 @@ impl QuorumLink {
     /// Returns the number of queued packets. Each pre-encoded buffer counts as one.
     pub fn queued_packets(&self) -> usize {
         self.shared.outbound.queued_packets()
+    }
+
+    /// Records that the owner has taken `packets` from the event channel.
+    #[inline]
+    pub fn on_packets_taken(&mut self, packets: &[QuorumPacket]) {
+        self.taken_bytes += packet_memory(packets) as u64;
+    }
+
+    /// Stops reading the socket once packets of `bytes` have followed those that were taken. The read timeout
+    /// does not run meanwhile.
+    #[inline]
+    pub fn set_receive_room(&self, bytes: usize) {
+        let total_bytes = self.taken_bytes.saturating_add(bytes as u64);
+        self.shared.receive_limit.set(total_bytes);
     }
 
     /// Sets the read and write timeout, and restarts the read timeout. A read or write that is already

@@ -22,6 +22,7 @@ use super::inbound::{DecodeOutcome, InboundDecoder, IncomingSnapshot};
 use super::link::SharedLinkState;
 use super::outbound::Source;
 use super::queue::{LinkWrite, QueueSizes};
+use super::receive_limit::packet_memory;
 use super::settings::LinkSettings;
 
 /// The buffer space reserved for each read.
@@ -128,6 +129,7 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
     let link = shared.id;
     // When the owner last heard of the packet that is arriving.
     let mut reported_at = None;
+    let mut received_bytes = 0;
     loop {
         loop {
             let step;
@@ -136,6 +138,7 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
                 DecodeOutcome::More => break,
                 DecodeOutcome::Packets(packets) => {
                     reported_at = None;
+                    received_bytes += packet_memory(&packets) as u64;
                     emit_event(shared, events, LinkEvent::Packets { link, packets }).await
                 }
                 DecodeOutcome::Snapshot(IncomingSnapshot { zxid, sink }) => {
@@ -155,6 +158,7 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
         if decoder.is_in_snapshot() {
             decoder.buffer_mut().reserve(SNAPSHOT_READ_BUFFER_SIZE);
         }
+        shared.receive_limit.wait_for_room(received_bytes).await;
         if read_with_timeout(shared, &mut reader, decoder.buffer_mut()).await? == 0 {
             return if decoder.is_at_packet_boundary() {
                 Err(CloseReason::Ended)

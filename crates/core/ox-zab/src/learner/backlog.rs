@@ -8,8 +8,11 @@ use bytes::Bytes;
 use ox_proto::QuorumPacket;
 
 use crate::disconnect_reason::DisconnectReason;
+use crate::history::LogHistory;
 
-/// The maximum number of bytes buffered while waiting for the disk.
+/// Twice the limit for the unflushed log may be buffered while waiting for the disk, within these bounds. From
+/// 512 MiB of memory on, that holds the largest DIFF of any leader.
+const MIN_BACKLOG_BYTES: usize = 64 << 20;
 const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
 /// Packets that are waiting for a disk request to complete.
@@ -20,10 +23,15 @@ pub(super) struct PacketBacklog {
 }
 
 impl PacketBacklog {
-    pub(super) fn push(&mut self, packet: QuorumPacket) -> Result<(), DisconnectReason> {
+    pub(super) fn push(
+        &mut self,
+        packet: QuorumPacket,
+        history: &LogHistory,
+    ) -> Result<(), DisconnectReason> {
         self.bytes += packet.data.as_ref().map_or(0, Bytes::len);
         self.packets.push_back(packet);
-        if self.bytes <= MAX_BACKLOG_BYTES {
+        let limit = 2 * history.max_unflushed_bytes();
+        if self.bytes <= limit.clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES) {
             Ok(())
         } else {
             Err(DisconnectReason::Protocol(

@@ -140,7 +140,12 @@ impl Learner {
         if !self.observes {
             self.to_ack.push_back(entry.zxid);
         }
-        entry.append_to_history(cx, self.has_log(cx))
+        entry.append_to_history(cx, self.has_log(cx))?;
+        if cx.history.unflushed_room() == 0 {
+            self.flush_deadline
+                .get_or_insert(cx.now + cx.settings.tick_ms);
+        }
+        Ok(())
     }
 
     /// Handles a commit, which must be for the oldest outstanding proposal.
@@ -177,6 +182,8 @@ impl Learner {
     /// Handles a flush of the local log.
     pub(super) fn on_flushed(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
         self.backlogged_since = None;
+        let is_full = cx.history.unflushed_room() == 0;
+        self.flush_deadline = is_full.then(|| cx.now + cx.settings.tick_ms);
         if self.is_up_to_date() {
             self.send_pending_acks(cx);
         }
@@ -206,7 +213,7 @@ impl Learner {
         let is_hung = is_backlogged
             && cx.settings.sync_timeout_ms()
                 < cx.now - *self.backlogged_since.get_or_insert(cx.now);
-        if is_hung || cx.history.is_full() {
+        if is_hung {
             return Err(DisconnectReason::SlowDisk);
         }
         let is_ready = |step: &mut PendingAction| match step {

@@ -84,6 +84,9 @@ pub(crate) struct Learner {
     steps: VecDeque<PendingAction>,
     /// When the log became backlogged, unless it has been flushed since.
     backlogged_since: Option<MonotonicMs>,
+    /// Present while the log has no room, so that the leader's pings are not read either. A learner that
+    /// serves clients leaves unless the log is flushed by then.
+    flush_deadline: Option<MonotonicMs>,
     /// The highest zxid that this leader has reported as committed.
     confirmed: Zxid,
     /// Whether the leader runs Apache ZooKeeper 3.4, whose NEWLEADER has no configuration.
@@ -135,6 +138,7 @@ impl Learner {
             reconfigs: PendingReconfigs::new(vote.leader),
             steps: VecDeque::new(),
             backlogged_since: None,
+            flush_deadline: None,
             confirmed: Zxid::ZERO,
             has_3_4_leader: false,
             has_older_leader: true,
@@ -168,7 +172,13 @@ impl Learner {
                 {
                     monitor.on_bytes();
                 }
-                PeerInput::Timeout { .. } => monitor.on_timeout(cx)?,
+                PeerInput::Timeout { .. } => {
+                    if self.flush_deadline.is_some() {
+                        // The silence is this learner's own doing.
+                        monitor.on_bytes();
+                    }
+                    monitor.on_timeout(cx)?;
+                }
                 PeerInput::Notification { from, notification } => {
                     monitor.on_notification(cx, *from, notification)?;
                 }
@@ -210,6 +220,11 @@ impl Learner {
                 self.await_up_to_date(cx, false);
                 return self.drain_backlog(cx);
             }
+            PeerInput::Timeout { .. }
+                if self.is_serving() && cx.now.has_reached(self.flush_deadline) =>
+            {
+                return Err(DisconnectReason::SlowDisk);
+            }
             PeerInput::Timeout { .. } => self.dial_if_due(cx),
             _ => {}
         }
@@ -234,7 +249,11 @@ impl Learner {
         let next = match self.phase {
             LearnerPhase::BackingOff { until } => Some(until),
             LearnerPhase::Comparing { since } => Some(since),
-            _ => self.observer_master().map(ObserverMaster::poll_timeout),
+            LearnerPhase::Serving { .. } => {
+                let observers = self.observer_master().map(ObserverMaster::poll_timeout);
+                earlier(observers, self.flush_deadline)
+            }
+            _ => None,
         };
         match &self.beacons {
             Beacons::On(Some(monitor)) => earlier(Some(monitor.poll_timeout()), next),
@@ -283,6 +302,10 @@ impl Learner {
 
     pub(crate) fn is_comparing_trees(&self) -> bool {
         matches!(self.phase, LearnerPhase::Comparing { .. })
+    }
+
+    pub(crate) fn link(&self) -> Option<LinkId> {
+        self.link
     }
 
     pub(crate) fn is_leader_link(&self, link: LinkId) -> bool {
@@ -400,7 +423,7 @@ impl Learner {
         packet: QuorumPacket,
     ) -> Result<(), DisconnectReason> {
         if self.phase.buffers_packets() {
-            return self.backlog.push(packet);
+            return self.backlog.push(packet, cx.history);
         }
         match self.phase {
             LearnerPhase::Registering => self.on_leader_info(cx, &packet),

@@ -114,6 +114,16 @@ impl Peer {
         &self.history
     }
 
+    /// Returns a learner's link to its leader, and how much more the driver may read from it. The driver asks
+    /// again after each batch of inputs.
+    #[inline]
+    pub fn receive_room(&self) -> Option<(LinkId, usize)> {
+        let RoleState::Learning(learner) = &self.state else {
+            return None;
+        };
+        Some((learner.link()?, self.history.unflushed_room()))
+    }
+
     /// Returns the ID of each learner that is serving clients, with a flag that is `true` for a
     /// follower.
     pub fn serving_learners(&self) -> Vec<(ServerId, bool)> {

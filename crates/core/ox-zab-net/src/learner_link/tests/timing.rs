@@ -166,3 +166,27 @@ async fn timeout_after_drop_emits_no_event() {
     run_until_closed(shared, &events, async { CloseReason::ReadTimeout }).await;
     assert!(received.try_recv().is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn link_without_room_is_not_read_and_does_not_time_out() {
+    let (peer, mut ours) = duplex(1000);
+    let shared = new_shared_state();
+    let mut link = QuorumLink::new(Arc::clone(&shared));
+    link.set_receive_room(1);
+    let (events, mut received) = mpsc::channel::<LinkEvent>(100);
+    let inbound = InboundDecoder::from_learner(MAX_PACKET_LENGTH, Vec::new());
+    let packet = encode_packet(&follower_info());
+    let owner = async {
+        ours.write_all(&packet).await.unwrap();
+        let first = receive_packets(&mut received, link.id(), 1).await;
+        ours.write_all(&packet).await.unwrap();
+        assert!(timeout(2 * LINK_TIMEOUT, received.recv()).await.is_err());
+        link.on_packets_taken(&first);
+        link.set_receive_room(1);
+        assert_eq!(receive_packets(&mut received, link.id(), 1).await, first);
+    };
+    tokio::select! {
+        Err(reason) = run_receive_loop(&shared, peer, inbound, &events) => panic!("{reason}"),
+        () = owner => {}
+    }
+}

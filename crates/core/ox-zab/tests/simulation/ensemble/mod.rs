@@ -2,6 +2,7 @@
 
 mod data_directories;
 mod differing_trees;
+mod full_log;
 mod harness;
 mod higher_epoch;
 mod lagging_learner;
