@@ -31,17 +31,6 @@ use crate::workload::Workload;
 use crate::writes::audit::AuditEntry;
 use crate::writes::digest_check::DigestCheck;
 
-/// The size of a leader's uncommitted proposals at which it takes no more requests. Without this
-/// limit, a client that writes quickly could cause a leader election.
-///
-/// A learner is disconnected if it does not acknowledge a proposal within `syncLimit`. Even slow
-/// disks and networks must therefore be able to process this many bytes in a fraction of that time.
-const MAX_PROPOSED_BYTES: usize = 16 << 20;
-
-/// The same limit for the requests that a learner has forwarded, or holds for its next leader. It is
-/// lower, because the learner's ACKs queue behind them.
-const MAX_FORWARDED_BYTES: usize = 4 << 20;
-
 /// The sessions that this server tracks, keyed by expiry time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrackedSessions {
@@ -322,6 +311,12 @@ impl Core {
         self.settings.max_session_timeout_ms = max;
     }
 
+    /// See [`Peer::set_available_memory`].
+    #[inline]
+    pub fn set_available_memory(&mut self, bytes: u64) {
+        self.peer.set_available_memory(bytes);
+    }
+
     /// Returns the metric counters accumulated since the last call, and resets them.
     pub fn take_counters(&mut self) -> CoreCounters {
         std::mem::take(&mut self.counters)
@@ -360,15 +355,8 @@ impl Core {
         }
     }
 
-    /// Returns whether the size of the requests in flight allows another, which may have any size.
-    pub fn has_room_for_requests(&self) -> bool {
-        let limit = match self.server_role {
-            ServerRole::Leader(_) => MAX_PROPOSED_BYTES,
-            ServerRole::Learner(_) | ServerRole::Idle(_) | ServerRole::ReadOnly(_) => {
-                MAX_FORWARDED_BYTES
-            }
-        };
-        self.outstanding_bytes() < limit
+    pub(crate) fn is_leading(&self) -> bool {
+        matches!(self.server_role, ServerRole::Leader(_))
     }
 
     /// Returns the number of connections that wait for the leader to revalidate their sessions.

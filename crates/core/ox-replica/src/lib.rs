@@ -4,6 +4,7 @@
 //! requests, has them logged, commits and applies them, and builds the responses. Time, randomness
 //! and disk completions are inputs. Source: client-protocol.md 2 to 11, quorum.md 10.
 
+mod admission;
 mod auth;
 mod connection;
 mod core;
@@ -20,6 +21,11 @@ mod settings;
 mod workload;
 mod writes;
 
+pub use admission::WriteAdmission;
+pub use admission::intake::Intake;
+pub use admission::limits::AdmissionLimits;
+pub use admission::permit::{LargeRequestLimiter, LargeRequestReservation, RequestPermit};
+pub use admission::submission::{AdmittedRequests, Submission};
 pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
 pub use connection::decoding::{AuthCallback, AuthDecision, AuthRequest};

@@ -80,6 +80,16 @@ pub(crate) fn loads_ttl_nodes(config: &Config) -> bool {
     config.tree.extended_types || may_receive_ttl_nodes(config)
 }
 
+/// Returns the limits for the writes in flight.
+pub(crate) fn admission_limits(config: &Config) -> ox_replica::AdmissionLimits {
+    let ensemble = config.ensemble.as_ref();
+    ox_replica::AdmissionLimits::new(
+        usize::try_from(config.limits.global_outstanding).unwrap_or(usize::MAX),
+        process::memory_limit(),
+        ensemble.map(|own| own.settings.sync_limit.to_duration()),
+    )
+}
+
 /// Returns the sizes of the steps of large operations.
 pub(crate) fn step_limits(config: &Config) -> ox_replica::StepLimits {
     let mut limits = ox_replica::StepLimits::default();

@@ -48,10 +48,6 @@ use crate::throttle::ServerThrottles;
 use crate::tree_growth::GrowthTrigger;
 use crate::{clickhouse, file_monitor, listen, settings};
 
-/// The capacity of the queue from the connections to the core. Each message holds the
-/// requests of one socket read. A connection that finds the queue full stops reading.
-const CORE_QUEUE_CAPACITY: usize = 1024;
-
 /// The capacity of the notification queue from the log thread to the core. The core
 /// drains this queue promptly.
 const LOG_REPORT_QUEUE_CAPACITY: usize = 64;
@@ -240,7 +236,10 @@ impl LoadedState {
                 // The memory monitor's first sample raises these limits.
                 ox_replica::AccountLimits::for_memory(0, 0, config.limits.jute_max_buffer, 0),
             ),
-            throttles: ServerThrottles::new(config.throttles.clone()),
+            throttles: ServerThrottles::new(
+                config.throttles.clone(),
+                settings::admission_limits(&config),
+            ),
             members: Arc::default(),
             control: ControlEndpoint::default(),
             leadership_requests: HandlerSlot::default(),
@@ -272,7 +271,7 @@ impl LoadedState {
         let (storage, metrics) = (&context.storage, &context.metrics);
         let lifecycle = Arc::<LifecycleSignals>::default();
         let stop = &lifecycle.stop;
-        let (to_core, messages) = mpsc::channel(CORE_QUEUE_CAPACITY);
+        let (to_core, messages) = mpsc::channel(ox_replica::AdmissionLimits::QUEUED_MESSAGES);
         let (to_reports, reports) = mpsc::channel(LOG_REPORT_QUEUE_CAPACITY);
         let (snapshots, snapshot_requests) = sync_channel(1);
         let first_snapshot = self.has_replayed.then(|| snapshots.clone());

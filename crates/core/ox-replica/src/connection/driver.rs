@@ -111,7 +111,8 @@ pub enum ConnectionAction {
     /// Only its last step renews the session. Call `ConnectionFlow::on_large_reads_exhausted` if its
     /// response does not fit without `ConnectionFlow::reserve_large_response`.
     ServeLargeRead,
-    /// Pass these requests to the core.
+    /// Pass these requests to the core, as a [`Submission`](crate::Submission). Call
+    /// `ConnectionFlow::on_intake_wait` before each wait for one of its parts.
     Submit(Vec<ClientRequest>),
     /// Call `ConnectionFlow::take_requests` with the database, and pass any requests to the core.
     EstimateAndSubmit,

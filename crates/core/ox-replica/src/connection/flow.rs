@@ -22,6 +22,7 @@ use self::receiving::Receiving;
 use super::activity::ActivityMonitor;
 use super::deferred::DeferredInput;
 use super::driver::{ConnectionAction, ConnectionDriver};
+use crate::admission::submission::Submission;
 use crate::flow_control::connection_memory::ConnectionMemory;
 use crate::flow_control::memory::{AccountUsage, ClientMemory};
 
@@ -172,6 +173,11 @@ impl ConnectionFlow {
                 return action;
             }
         }
+    }
+
+    /// Reports that `submission` waits for room in the intake.
+    pub fn on_intake_wait(&mut self, driver: &mut impl ConnectionDriver, submission: &Submission) {
+        self.charge_requests(driver, submission.memory_bytes());
     }
 
     #[inline]

@@ -14,7 +14,7 @@ use std::task::Waker;
 pub enum AccountKind {
     /// Unsent responses and watch events.
     Output,
-    /// Requests that wait for their connection's output.
+    /// Requests that wait for their connection's output, or for the end of its pause.
     Deferred,
     /// All other requests, from their first bytes until they reach the core.
     Input,
@@ -107,7 +107,7 @@ impl Account {
         if after > before {
             counter.fetch_add(after - before, SeqCst);
         } else if after < before {
-            counter.fetch_sub(before - after, SeqCst);
+            release(counter, before - after);
             self.wake_oldest();
         }
     }
@@ -141,4 +141,11 @@ impl Account {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, Waker>> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Subtracts `bytes` from a count of held bytes.
+#[inline]
+pub(crate) fn release(counter: &AtomicUsize, bytes: usize) {
+    let held = counter.fetch_sub(bytes, SeqCst);
+    assert!(bytes <= held, "no more is released than was held");
 }

@@ -1,6 +1,7 @@
 //! Who waits for memory, and who is disconnected for it.
 
 mod eviction;
+mod intake;
 mod large_reads;
 mod outbox;
 mod reception;

@@ -3,10 +3,13 @@
 //! Expected lines have the format of the standalone scenarios, prefixed with the server ID. Server
 //! 3 leads unless it is partitioned. Source: client-protocol.md 2.6, 3.4 and 11, quorum.md 10.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     ErrorCode, MultiOp, OpCode, Request, SessionId, Txn, TxnRecord, WriteOperation, Zxid,
 };
-use ox_replica::{CoreSettings, RequestPayload, ServerMode};
+use ox_replica::{
+    AdmissionLimits, CoreSettings, Intake, RequestPayload, ServerMode, WriteAdmission,
+};
 use ox_session::derive_session_password;
 
 use crate::ensemble::{MemberId, TestEnsemble};
@@ -158,7 +161,10 @@ fn outstanding_bytes_are_counted_on_learner_and_leader() {
 #[test]
 fn learner_stops_taking_requests_before_the_leader_does() {
     let mut e = start_ensemble();
-    let has_room = |e: &TestEnsemble| [1, 3].map(|sid| e.member(sid).core.has_room_for_requests());
+    let admission = WriteAdmission::new(Intake::new(AdmissionLimits::new(1000, 1 << 30, None)));
+    let has_room = |e: &TestEnsemble| {
+        [1, 3].map(|sid| admission.accepts_writes(&e.member(sid).core, || MonotonicMs(0)))
+    };
     e.set_disk_sync_enabled(1, false);
     e.set_disk_sync_enabled(2, false);
     let megabyte = "x".repeat(1_000_000);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ox_proto::{ConnectRequest, Id, ServerId, Zxid};
-use ox_replica::{ClientRequest, TrackedSessions};
+use ox_replica::{AdmittedRequests, TrackedSessions};
 use ox_session::ClientId;
 use ox_store::ReplacementSnapshot;
 use ox_zab::{TransferError, TransferTarget};
@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 
 use super::client::ClientHandle;
 use crate::link_traffic::ObserverReport;
-use crate::throttle::permit::RequestPermit;
 
 /// The new leader, or the reason why leadership was not transferred.
 pub(crate) type TransferResult = Result<ServerId, TransferError>;
@@ -28,9 +27,7 @@ pub(crate) enum CoreMessage {
     /// Requests from one client, in order.
     Requests {
         client: ClientId,
-        requests: Vec<ClientRequest>,
-        /// The memory reserved for the requests.
-        permit: RequestPermit,
+        admitted: AdmittedRequests,
     },
     /// The connection has closed.
     Disconnected { client: ClientId },

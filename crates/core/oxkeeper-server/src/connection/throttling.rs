@@ -11,7 +11,10 @@ use std::time::Duration;
 
 use ox_config::RequestThrottleSettings;
 use ox_proto::{ConnectRequest, ErrorCode, OpCode, SessionId};
-use ox_replica::{ClientRequest, ConnectionFlow, RequestPayload, RequestRejection};
+use ox_replica::{
+    ClientRequest, ConnectionFlow, LargeRequestReservation, RequestPayload, RequestRejection,
+    Submission,
+};
 use ox_session::LocalSessions;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{sleep, timeout};
@@ -21,8 +24,8 @@ use crate::clients::message::CoreMessage;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
 use crate::throttle::connections::SessionRequest;
-use crate::throttle::permit::RequestPermit;
 use crate::throttle::requests::RequestThrottle;
+use crate::throttle::wait_for_part;
 
 impl ClientConnection {
     /// Checks a connect request against the connection throttle.
@@ -108,16 +111,24 @@ impl ClientConnection {
                 self.reject_expired_requests(&throttle.settings, &mut requests);
             }
             self.client.on_requests_submitted(requests.len());
-            let permit = self.acquire_permit(flow, &requests).await?;
-            self.has_requested_close |= requests
-                .last()
-                .is_some_and(|last| last.op == OpCode::CloseSession);
-            let message = CoreMessage::Requests {
-                client: self.client.id,
-                requests,
-                permit,
-            };
-            self.send_to_core(flow, message).await?;
+            let large = self.reserve_large_requests(&requests)?;
+            let mut submission = Submission::new(requests, large);
+            while !submission.is_complete() {
+                let intake = &context.throttles.intake;
+                let admitted = if let Some(admitted) = submission.try_admit_all(intake) {
+                    admitted
+                } else {
+                    flow.on_intake_wait(self, &submission);
+                    let part = wait_for_part(&mut submission, intake);
+                    Box::pin(self.wait_while_sending(flow, part)).await?
+                };
+                let last = admitted.requests.last();
+                self.has_requested_close |=
+                    last.is_some_and(|last| last.op == OpCode::CloseSession);
+                let client = self.client.id;
+                self.send_to_core(flow, CoreMessage::Requests { client, admitted })
+                    .await?;
+            }
             requests = later;
             if !requests.is_empty() && !self.client.withholds_output(context.clock) {
                 // Send the responses that the core has queued meanwhile.
@@ -213,33 +224,21 @@ impl ClientConnection {
         }
     }
 
-    /// Reserves memory for these requests. A request that is larger than the limit on in-flight
-    /// bytes reserves the entire limit.
-    async fn acquire_permit(
-        &mut self,
-        flow: &mut ConnectionFlow,
+    /// Applies `largeRequestMaxBytes`.
+    fn reserve_large_requests(
+        &self,
         requests: &[ClientRequest],
-    ) -> Result<RequestPermit, CloseReason> {
-        let lengths = requests.iter().map(|request| request.size);
-        let Some(large) = self
-            .context
-            .throttles
-            .large_requests
-            .try_reserve(lengths.clone())
-        else {
-            self.context.metrics.large_requests_rejected.add(1);
-            return Err(CloseReason::Client(
-                "Rejecting large request: largeRequestMaxBytes would be exceeded".into(),
-            ));
+    ) -> Result<LargeRequestReservation, CloseReason> {
+        let Some(limiter) = &self.context.throttles.large_requests else {
+            return Ok(LargeRequestReservation::default());
         };
-        let bytes: usize = lengths.sum();
-        if let Some(intake) = self.context.throttles.intake.try_acquire(bytes) {
-            return Ok(RequestPermit::new(intake, large));
-        }
-        let context = Arc::clone(&self.context);
-        let intake = context.throttles.intake.acquire(bytes);
-        let intake = Box::pin(self.wait_while_sending(flow, intake)).await?;
-        Ok(RequestPermit::new(intake, large))
+        let lengths = requests.iter().map(|request| request.size);
+        limiter.try_reserve(lengths).ok_or_else(|| {
+            self.context.metrics.large_requests_rejected.add(1);
+            CloseReason::Client(
+                "Rejecting large request: largeRequestMaxBytes would be exceeded".into(),
+            )
+        })
     }
 }
 

@@ -7,7 +7,6 @@
 
 mod dispatch;
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use ox_proto::time::MonotonicMs;
 use ox_proto::{PeerState, Zxid};
-use ox_replica::{Core, CoreInput, CurrentTime, ServerMode};
+use ox_replica::{Core, CoreInput, CurrentTime, ServerMode, WriteAdmission};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::{PrefetchRange, TtlNodeCounters};
@@ -35,11 +34,9 @@ use crate::pipeline::transfer::PendingTransfer;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
 use crate::status::ServerStatus;
 use crate::storage::log::{LogQueue, LogReport};
-use crate::throttle::permit::RequestPermit;
-use crate::throttle::write_window::WriteWindow;
 
-/// The maximum number of messages from client connections per event loop iteration. It is limited
-/// because reads are blocked while the messages are processed.
+/// The maximum number of votes and of resumed sessions per event loop iteration. It is limited
+/// because reads are blocked while they are processed.
 const MAX_MESSAGES_PER_BATCH: usize = 64;
 
 /// The maximum number of quorum packets that are processed per event loop iteration. Each packet
@@ -70,12 +67,7 @@ pub(crate) struct CoreTask {
     clients: Vec<Option<Arc<ClientHandle>>>,
     /// The connections that must be woken because they have newly queued output.
     to_wake: Vec<ClientId>,
-    /// The memory reservation for the requests of the current event loop iteration.
-    permit: Option<RequestPermit>,
-    /// The memory reservations of transactions queued for the log, each held until its zxid is
-    /// durable or committed.
-    permits_in_log: VecDeque<(Zxid, RequestPermit)>,
-    window: WriteWindow,
+    admission: WriteAdmission,
     /// A restore that starts at the end of this iteration, after the earlier requests are logged.
     requested_restore: Option<(Box<ReplacementSnapshot>, oneshot::Sender<Zxid>)>,
     /// The reply channel of the restore in progress, if any. During a restore, only notifications
@@ -104,10 +96,8 @@ impl CoreTask {
     ) -> Self {
         let applied = context.storage.database.read().tree.last_zxid();
         let (clients, to_wake) = (Vec::new(), Vec::new());
-        let ensemble = context.config.ensemble.as_ref();
-        let sync_limit = ensemble.map(|own| own.settings.sync_limit.to_duration());
         let mut task = Self {
-            window: WriteWindow::new(ox_metrics::process::memory_limit(), sync_limit),
+            admission: WriteAdmission::new(Arc::clone(&context.throttles.intake)),
             latency: WriteLatencyTracker::new(
                 Arc::clone(&context.metrics),
                 Arc::clone(&context.diagnostics),
@@ -123,8 +113,6 @@ impl CoreTask {
             quorum,
             clients,
             to_wake,
-            permit: None,
-            permits_in_log: VecDeque::new(),
             requested_restore: None,
             restoring: None,
             transfer: None,
@@ -162,6 +150,10 @@ impl CoreTask {
                 biased;
                 // Polled first: the timer rarely fires, and the other branches could starve it.
                 () = &mut timer => if self.restoring.is_none() {
+                    // A delay of this task must not look like a slow disk.
+                    while let Ok(report) = reports.try_recv() {
+                        self.on_log_report(report, &mut turn);
+                    }
                     self.collect_session_touches(&mut turn);
                     let delivered = self.quorum.as_ref().is_none_or(QuorumTransport::has_delivered_votes);
                     turn.push(CoreInput::Timeout { delivered });
@@ -200,7 +192,7 @@ impl CoreTask {
                 self.on_peer_input(PeerInput::Event(event), &mut turn);
             }
             self.take_votes_and_resumes(peer_receivers.as_mut(), &mut turn);
-            let full = turn.len() + MAX_MESSAGES_PER_BATCH;
+            let full = turn.len() + self.admission.messages_per_turn();
             while turn.len() < full
                 && let Ok(report) = reports.try_recv()
             {
@@ -224,6 +216,7 @@ impl CoreTask {
             if let Some((replacement, reply)) = self.requested_restore.take() {
                 self.start_restore(replacement, reply);
             }
+            self.limit_upstream_link();
             self.publish_status();
             busy_turns = match self.core.outstanding_request_count() {
                 0 | 1 => u8::saturating_sub(busy_turns, 1),
@@ -374,21 +367,22 @@ impl CoreTask {
         self.dispatch_outputs();
     }
 
-    /// Returns whether the core can accept more writes, based on the proposals that
-    /// are still waiting for the disk or a quorum.
     fn can_accept_writes(&self) -> bool {
-        let limit = self.context.config.limits.global_outstanding;
+        let now = || self.context.clock.monotonic_ms();
         self.restoring.is_none()
             && self.requested_restore.is_none()
-            && self.core.outstanding_request_count() < usize::try_from(limit).unwrap_or(usize::MAX)
-            && (self.core.has_room_for_requests() || self.has_room_in_window())
+            && self.admission.accepts_writes(&self.core, now)
     }
 
-    /// A quorum commits without this member's disk, so its backlog counts too.
-    #[cold]
-    fn has_room_in_window(&self) -> bool {
-        let bytes = self.core.outstanding_bytes() + self.core.peer().history().unflushed_bytes();
-        bytes < self.window.size(self.context.clock.now().monotonic_ms)
+    /// Lets a learner read only as much from its leader as its log has room for.
+    fn limit_upstream_link(&mut self) {
+        if let Some(quorum) = &self.quorum {
+            self.core
+                .set_available_memory(self.context.available_memory.bytes());
+            if let Some((link, bytes)) = self.core.peer().receive_room() {
+                quorum.set_receive_room(link, bytes);
+            }
+        }
     }
 
     fn can_accept_resumes(&self) -> bool {
@@ -413,18 +407,12 @@ impl CoreTask {
                     request,
                 }
             }
-            CoreMessage::Requests {
-                client,
-                requests,
-                permit,
-            } => {
+            CoreMessage::Requests { client, admitted } => {
+                let requests = admitted.requests;
                 if let Some(request) = requests.first() {
                     PrefetchRange::of(request).prefetch();
                 }
-                match &mut self.permit {
-                    Some(taken) => taken.merge(permit),
-                    None => self.permit = Some(permit),
-                }
+                self.admission.on_requests(admitted.permit);
                 CoreInput::Requests { client, requests }
             }
             CoreMessage::Disconnected { client } => CoreInput::Disconnected { client },
@@ -585,11 +573,7 @@ impl CoreTask {
             self.latency
                 .on_inputs_handled(&mut self.core, &mut database);
             self.dispatch_outputs();
-            // A learner keeps its fixed limit, because its acknowledgements queue behind its writes.
-            let is_leader = self.core.peer().next_zxid().is_some();
-            let is_full = is_leader && !self.core.has_room_for_requests();
-            self.window
-                .on_turn(now.monotonic_ms, self.core.outstanding_bytes(), is_full);
+            self.admission.on_turn(&self.core, now.monotonic_ms);
             let ttl_nodes = database.tree.take_ttl_node_counters();
             if ttl_nodes != TtlNodeCounters::default() {
                 let metrics = &context.metrics;

@@ -396,10 +396,16 @@ impl QuorumTransport {
             }
             LinkEvent::Packets { link, packets } => {
                 let link = LinkId(link.0);
-                let Some(LinkState { traffic, .. }) = self.links.get_mut(&link) else {
+                let Some(LinkState {
+                    connection,
+                    traffic,
+                    ..
+                }) = self.links.get_mut(&link)
+                else {
                     return;
                 };
                 traffic.record_received(&packets);
+                connection.on_packets_taken(&packets);
                 if let Some(first) = packets.first()
                     && matches!(
                         first.r#type,
@@ -475,6 +481,11 @@ impl QuorumTransport {
         self.links
             .values()
             .for_each(|state| state.connection.flush());
+    }
+
+    /// See [`QuorumLink::set_receive_room`].
+    pub(crate) fn set_receive_room(&self, link: LinkId, bytes: usize) {
+        self.with_link(link, |link| link.set_receive_room(bytes));
     }
 
     /// Performs a network action requested by the core. Packets are buffered until

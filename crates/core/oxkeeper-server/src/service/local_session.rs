@@ -9,7 +9,9 @@ use ox_jute::{Decoder, Jute, end_frame, start_frame};
 use ox_proto::{
     ConnectRequest, ErrorCode, Id, OpCode, ReplyHeader, RequestHeader, SessionId, Xid, Zxid,
 };
-use ox_replica::{ConnectionState, Outbox, PacketLimits, ProtocolError};
+use ox_replica::{
+    ConnectionState, LargeRequestReservation, Outbox, PacketLimits, ProtocolError, Submission,
+};
 use ox_session::derive_session_password;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -19,7 +21,7 @@ use crate::clients::message::CoreMessage;
 use crate::clients::ports::ClientPortKind;
 use crate::connection::reconfig_access;
 use crate::context::ServerContext;
-use crate::throttle::permit::{LargeRequestReservation, RequestPermit};
+use crate::throttle::wait_for_part;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -269,13 +271,13 @@ impl LocalSession {
             throttle.take_slots(slot, 0);
         }
         self.client.on_requests_submitted(requests.len());
-        let intake = context.throttles.intake.acquire(packet.len()).await;
-        self.send(CoreMessage::Requests {
-            client: self.client.id,
-            requests,
-            permit: RequestPermit::new(intake, LargeRequestReservation::default()),
-        })
-        .await?;
+        let mut submission = Submission::new(requests, LargeRequestReservation::default());
+        while !submission.is_complete() {
+            let admitted = wait_for_part(&mut submission, &context.throttles.intake).await;
+            let client = self.client.id;
+            self.send(CoreMessage::Requests { client, admitted })
+                .await?;
+        }
         while self.client.outstanding_requests() > 0 {
             if self.client.is_closing() {
                 return Err(RequestError::LeaderLost);

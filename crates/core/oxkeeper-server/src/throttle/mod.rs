@@ -1,43 +1,43 @@
 //! Admission control for sessions and requests.
 
 pub(crate) mod connections;
-pub(crate) mod intake;
-pub(crate) mod permit;
 pub(crate) mod rates;
 pub(crate) mod requests;
-pub(crate) mod write_window;
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 use ox_config::ThrottleSettings;
+use ox_replica::{AdmissionLimits, AdmittedRequests, Intake, LargeRequestLimiter, Submission};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 
 use connections::ConnectionThrottle;
-use intake::Intake;
-use permit::LargeRequestLimiter;
 use rates::RequestRateLimiters;
 use requests::RequestThrottle;
 
 /// All throttles of a server. The optional ones are `None` unless they are configured.
 pub(crate) struct ServerThrottles {
-    pub(crate) intake: Intake,
+    pub(crate) intake: Arc<Intake>,
     pub(crate) connections: RwLock<Option<ConnectionThrottle>>,
     pub(crate) requests: Option<RequestThrottle>,
-    pub(crate) large_requests: Arc<LargeRequestLimiter>,
+    pub(crate) large_requests: Option<Arc<LargeRequestLimiter>>,
     rates: RwLock<Option<RequestRateLimiters>>,
     /// Whether there are rate limits. It spares other servers a lock per socket read.
     has_rates: AtomicBool,
 }
 
 impl ServerThrottles {
-    pub(crate) fn new(settings: ThrottleSettings) -> Self {
+    pub(crate) fn new(settings: ThrottleSettings, admission: AdmissionLimits) -> Self {
         let connections = settings.connections;
         Self {
-            intake: Intake::new(),
+            intake: Intake::new(admission),
             connections: RwLock::new(connections.map(|it| ConnectionThrottle::new(it, 0))),
             requests: settings.requests.map(RequestThrottle::new),
-            large_requests: Arc::new(LargeRequestLimiter::new(settings.large_requests)),
+            large_requests: settings
+                .large_requests
+                .map(|large| LargeRequestLimiter::new(large.threshold, large.max_bytes)),
             has_rates: AtomicBool::new(!settings.rates.is_empty()),
             rates: RwLock::new(RequestRateLimiters::new(settings.rates)),
         }
@@ -71,4 +71,17 @@ impl ServerThrottles {
             throttle.release_slots(requests);
         }
     }
+}
+
+/// Waits until the intake admits the next part of `submission`.
+pub(crate) async fn wait_for_part(
+    submission: &mut Submission,
+    intake: &Arc<Intake>,
+) -> AdmittedRequests {
+    poll_fn(|cx| {
+        submission
+            .poll_part(intake, cx.waker())
+            .map_or(Poll::Pending, Poll::Ready)
+    })
+    .await
 }

@@ -217,7 +217,7 @@ impl ConnectionFlow {
         };
         if self.memory.has_upload() {
             // Charging first keeps the sum of used and promised bytes from dipping.
-            self.charge_requests(driver);
+            self.charge_requests(driver, 0);
             let is_complete = driver.protocol().has_queued_requests();
             let missing = (!is_complete).then(|| missing_bytes(driver));
             self.memory.on_upload_progress(count, missing);
@@ -278,12 +278,17 @@ impl ConnectionFlow {
         } else if !has_requests {
             self.memory.set_uploading(upload_bytes(driver) > 0);
         }
-        self.charge_requests(driver);
+        self.charge_requests(driver, 0);
     }
 
     #[inline]
-    fn charge_requests(&mut self, driver: &mut impl ConnectionDriver) {
-        let mut bytes = driver.protocol().buffered_request_bytes() + self.deferred_bytes();
+    pub(super) fn charge_requests(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        submitted_bytes: usize,
+    ) {
+        let queued_bytes = driver.protocol().buffered_request_bytes();
+        let mut bytes = submitted_bytes + queued_bytes + self.deferred_bytes();
         if self.memory.has_upload() && !self.lacks_input_room() {
             bytes += driver.encoded_block_bytes().unwrap_or(0);
         }

@@ -16,7 +16,6 @@ use crate::context::ServerContext;
 use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
 use crate::pipeline::reporter::RoleCircumstances;
 use crate::pipeline::response_counter::ResponseCounter;
-use crate::throttle::permit::RequestPermit;
 
 impl CoreTask {
     /// Dispatches the outputs of the core.
@@ -165,7 +164,7 @@ impl CoreTask {
                         quorum.set_following(mode == Some(ServerMode::Follower));
                     }
                     set_mode(&self.context, mode, epoch);
-                    self.window.on_role_change();
+                    self.admission.on_role_change();
                     // Connections that were kept across a leader change resume their reads.
                     let clients = self.clients.iter().flatten();
                     self.to_wake.extend(clients.map(|client| client.id));
@@ -196,18 +195,8 @@ impl CoreTask {
         if let Some(quorum) = &mut self.quorum {
             quorum.flush();
         }
-        // Requests count against the intake limit until they are durable here or on a quorum.
-        self.permits_in_log.extend(logged.zip(self.permit.take()));
-        let history = self.core.peer().history();
-        let durable = history.flushed_zxid().max(history.committed_zxid());
         let log_rate = context.storage.log_progress.bytes_per_ms();
-        let is_within_allowance =
-            self.core.outstanding_bytes() < self.window.log_allowance(log_rate);
-        let is_released = |(zxid, permit): &mut (Zxid, RequestPermit)| {
-            let is_exempt = is_within_allowance && !permit.has_large_requests();
-            is_exempt || *zxid <= durable || *zxid > history.last_zxid()
-        };
-        while self.permits_in_log.pop_front_if(is_released).is_some() {}
+        self.admission.on_outputs(&self.core, logged, log_rate);
         self.latency.on_iteration_end();
     }
 

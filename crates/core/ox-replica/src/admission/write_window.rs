@@ -1,40 +1,21 @@
-//! Lets large writes fill a long link and slow syncs, once the quorum or the disk has proved fast enough.
+//! Lets large writes fill a long link and slow syncs, once the quorum has proved fast enough.
 //!
-//! The fixed limits of the core ([`Core::has_room_for_requests`](ox_replica::Core::has_room_for_requests))
-//! and of the intake protect `syncLimit` on slow links and disks, but allow only so many bytes per commit
-//! or sync. Invariant: more is admitted only if it takes a short time at a recently measured rate, so slow
+//! The fixed [`AdmissionLimits`] protect `syncLimit` on slow links and disks, but allow only so many bytes per
+//! commit. Invariant: more is admitted only if it takes a short time at a recently measured rate, so slow
 //! links and disks keep the fixed limits (decision 0040).
 
-use std::time::Duration;
-
 use ox_proto::time::MonotonicMs;
-use ox_txnlog::MAX_BATCH_BYTES;
 
-use super::intake::MAX_IN_FLIGHT_BYTES;
-
-/// The window commits within `syncLimit` divided by this, which is its horizon.
-const HORIZON_DIVISOR: u32 = 10;
+use super::limits::AdmissionLimits;
 
 /// The number of horizons for which a measurement holds. The next one takes at most one at the same rate.
 const VALID_HORIZONS: i64 = 2;
 
-/// The window is at most the available memory divided by this, and an eighth of a learner's largest queue.
-const MEMORY_DIVISOR: u64 = 64;
-const MAX_WINDOW_BYTES: usize = 32 << 20;
-
-/// The longest time that the log may need for the requests that it has been given. A small write waits
-/// behind them.
-const LOG_HORIZON: Duration = Duration::from_millis(250);
-
-/// The log gets at most one batch to sync, and the next. That shrinks with the largest window.
-const LOG_DIVISOR: usize = MAX_WINDOW_BYTES / (2 * MAX_BATCH_BYTES);
-
 /// The number of bytes of writes that may wait for the quorum or for this member's disk.
 #[derive(Debug)]
-pub(crate) struct WriteWindow {
+pub(super) struct WriteWindow {
     max_bytes: usize,
     horizon_ms: i64,
-    log_horizon_ms: usize,
     /// The last result, and when it expires.
     measured: Option<(usize, MonotonicMs)>,
     measurement: Option<Measurement>,
@@ -53,32 +34,17 @@ struct Measurement {
 }
 
 impl WriteWindow {
-    /// A standalone server has no `sync_limit`.
-    pub(crate) fn new(available_memory: u64, sync_limit: Option<Duration>) -> Self {
-        let share = usize::try_from(available_memory / MEMORY_DIVISOR).unwrap_or(usize::MAX);
-        let horizon = sync_limit.map_or(LOG_HORIZON, |limit| limit / HORIZON_DIVISOR);
+    pub(super) fn new(limits: &AdmissionLimits) -> Self {
         Self {
-            max_bytes: share.min(MAX_WINDOW_BYTES),
-            horizon_ms: i32::try_from(horizon.as_millis())
-                .unwrap_or(i32::MAX)
-                .into(),
-            log_horizon_ms: usize::try_from(horizon.min(LOG_HORIZON).as_millis()).expect("short"),
+            max_bytes: limits.max_window_bytes,
+            horizon_ms: limits.horizon_ms,
             measured: None,
             measurement: None,
         }
     }
 
-    /// Returns the size of the writes in flight below which logged requests do not count against the intake,
-    /// if the log syncs at this rate.
-    #[inline]
-    pub(crate) fn log_allowance(&self, bytes_per_ms: usize) -> usize {
-        let bytes = bytes_per_ms.saturating_mul(self.log_horizon_ms);
-        let bytes = bytes.min(self.max_bytes / LOG_DIVISOR);
-        bytes.saturating_sub(MAX_IN_FLIGHT_BYTES)
-    }
-
     /// Returns the current size, which is 0 without a recent measurement.
-    pub(crate) fn size(&self, now: MonotonicMs) -> usize {
+    pub(super) fn size(&self, now: MonotonicMs) -> usize {
         match self.measured {
             Some((bytes, expiry)) if now < expiry => bytes,
             _ => 0,
@@ -87,7 +53,7 @@ impl WriteWindow {
 
     /// Records the bytes in flight after a turn of the core, and whether they have reached its limit.
     #[inline]
-    pub(crate) fn on_turn(&mut self, now: MonotonicMs, outstanding_bytes: usize, is_full: bool) {
+    pub(super) fn on_turn(&mut self, now: MonotonicMs, outstanding_bytes: usize, is_full: bool) {
         if let Some(measurement) = &mut self.measurement {
             let before = std::mem::replace(&mut measurement.outstanding_bytes, outstanding_bytes);
             let committed = before.saturating_sub(outstanding_bytes);
@@ -111,7 +77,7 @@ impl WriteWindow {
     }
 
     /// Forgets the quorum's rate, because the writes in flight have been dropped or take another link.
-    pub(crate) fn on_role_change(&mut self) {
+    pub(super) fn on_role_change(&mut self) {
         self.measured = None;
         self.measurement = None;
     }
@@ -119,13 +85,16 @@ impl WriteWindow {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const MB: usize = 1_000_000;
 
     /// Returns a window that has seen 4 MB commit between 0 and `commit_ms`.
     fn after_commit(commit_ms: i64) -> WriteWindow {
-        let mut window = WriteWindow::new(64 * 32_000_000, Some(Duration::from_secs(10)));
+        let limits = AdmissionLimits::new(1000, 64 * 32_000_000, Some(Duration::from_secs(10)));
+        let mut window = WriteWindow::new(&limits);
         window.on_turn(MonotonicMs(0), 4 * MB, true);
         window.on_turn(MonotonicMs(1), MB, false);
         assert_eq!(window.size(MonotonicMs(1)), 0);
@@ -145,25 +114,6 @@ mod tests {
         window.on_turn(MonotonicMs(200), 30 * MB, true);
         window.on_turn(MonotonicMs(6200), 0, false);
         assert_eq!(window.size(MonotonicMs(6200)), 5 * MB);
-    }
-
-    #[test]
-    fn log_allowance_needs_memory_and_a_disk_that_is_fast_for_the_sync_limit() {
-        for (memory_mib, sync_limit_ms, megabytes_per_second, expected_mib) in [
-            (16_384, None, 50, 6),
-            (16_384, Some(10_000), 50, 6),
-            (16_384, Some(10_000), 5, 0),
-            (16_384, Some(400), 50, 0),
-            (1024, None, 50, 2),
-            (512, None, 50, 0),
-        ] {
-            let window =
-                WriteWindow::new(memory_mib << 20, sync_limit_ms.map(Duration::from_millis));
-            assert_eq!(
-                window.log_allowance(megabytes_per_second * 1000),
-                expected_mib << 20
-            );
-        }
     }
 
     #[test]

@@ -7,29 +7,30 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ox_config::LargeRequestSettings;
-
 use super::intake::IntakePermit;
+use crate::flow_control::account::release;
 
 /// A memory reservation for a group of requests.
 #[derive(Debug)]
-pub(crate) struct RequestPermit {
+pub struct RequestPermit {
     intake: IntakePermit,
     large: LargeRequestReservation,
 }
 
 impl RequestPermit {
-    pub(crate) fn new(intake: IntakePermit, large: LargeRequestReservation) -> Self {
+    #[inline]
+    pub(super) fn new(intake: IntakePermit, large: LargeRequestReservation) -> Self {
         Self { intake, large }
     }
 
     /// Returns whether this counts against `largeRequestMaxBytes`.
-    pub(crate) fn has_large_requests(&self) -> bool {
+    pub(super) fn has_large_requests(&self) -> bool {
         self.large.bytes > 0
     }
 
     /// Merges another reservation into this one.
-    pub(crate) fn merge(&mut self, other: Self) {
+    #[inline]
+    pub(super) fn merge(&mut self, other: Self) {
         self.intake.merge(other.intake);
         self.large.merge(other.large);
     }
@@ -37,37 +38,39 @@ impl RequestPermit {
 
 /// Tracks the total size of large requests in flight.
 #[derive(Debug)]
-pub(crate) struct LargeRequestLimiter {
-    settings: Option<LargeRequestSettings>,
+pub struct LargeRequestLimiter {
+    /// The size above which a request is large (`largeRequestThreshold`).
+    threshold: usize,
+    /// The limit for their total size (`largeRequestMaxBytes`).
+    max_bytes: usize,
     bytes: AtomicUsize,
 }
 
 /// A reservation of bytes in [`LargeRequestLimiter`].
 #[derive(Debug, Default)]
-pub(crate) struct LargeRequestReservation {
+pub struct LargeRequestReservation {
     bytes: usize,
     /// The tracker that the bytes were reserved from, or `None` if the reservation is empty.
     all: Option<Arc<LargeRequestLimiter>>,
 }
 
 impl LargeRequestLimiter {
-    pub(crate) fn new(settings: Option<LargeRequestSettings>) -> Self {
-        Self {
-            settings,
+    /// Creates a limit of `max_bytes` for the requests above `threshold`.
+    pub fn new(threshold: usize, max_bytes: usize) -> Arc<Self> {
+        Arc::new(Self {
+            threshold,
+            max_bytes,
             bytes: AtomicUsize::new(0),
-        }
+        })
     }
 
     /// Reserves memory for the large requests among those whose sizes are listed in `lengths`.
     /// Returns `None` if the total size of the large requests in flight would exceed the limit.
-    pub(crate) fn try_reserve(
+    pub fn try_reserve(
         self: &Arc<Self>,
         lengths: impl Iterator<Item = usize>,
     ) -> Option<LargeRequestReservation> {
-        let Some(settings) = &self.settings else {
-            return Some(LargeRequestReservation::default());
-        };
-        let large = lengths.filter(|&length| length > settings.threshold);
+        let large = lengths.filter(|&length| length > self.threshold);
         let added: usize = large.sum();
         if added == 0 {
             return Some(LargeRequestReservation::default());
@@ -77,11 +80,12 @@ impl LargeRequestLimiter {
             bytes: added,
             all: Some(Arc::clone(self)),
         };
-        (before.saturating_add(added) <= settings.max_bytes).then_some(counted)
+        (before.saturating_add(added) <= self.max_bytes).then_some(counted)
     }
 }
 
 impl LargeRequestReservation {
+    #[inline]
     fn merge(&mut self, mut other: Self) {
         self.bytes += std::mem::take(&mut other.bytes);
         self.all = self.all.take().or_else(|| other.all.take());
@@ -89,9 +93,10 @@ impl LargeRequestReservation {
 }
 
 impl Drop for LargeRequestReservation {
+    #[inline]
     fn drop(&mut self) {
         if let Some(all) = &self.all {
-            all.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+            release(&all.bytes, self.bytes);
         }
     }
 }
@@ -102,10 +107,7 @@ mod tests {
 
     #[test]
     fn large_requests_share_one_limit() {
-        let all = Arc::new(LargeRequestLimiter::new(Some(LargeRequestSettings {
-            threshold: 10,
-            max_bytes: 50,
-        })));
+        let all = LargeRequestLimiter::new(10, 50);
         let mut first = all.try_reserve([10, 11, 12].into_iter()).unwrap();
         first.merge(all.try_reserve([5].into_iter()).unwrap());
         first.merge(all.try_reserve([20].into_iter()).unwrap());
