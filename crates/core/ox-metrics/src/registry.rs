@@ -194,7 +194,7 @@ metrics! {
         ext_client_input_bytes: Gauge,
         /// The limit for that input in bytes, at which further large requests wait.
         ext_client_input_limit_bytes: Gauge,
-        /// Requests that wait for their client to read, or for room for their responses, in bytes.
+        /// Requests that wait for their client to read, for room for their responses, or for a move, in bytes.
         ext_client_deferred_bytes: Gauge,
         /// The limit for those requests in bytes, at which connections with a full window stop receiving.
         ext_client_deferred_limit_bytes: Gauge,

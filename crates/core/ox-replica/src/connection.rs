@@ -23,6 +23,7 @@ mod oversized;
 mod pings;
 pub(crate) mod serving;
 mod window;
+mod write_scanner;
 
 use std::collections::{VecDeque, vec_deque};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use ox_proto::Id;
 use self::clickhouse::ExtensionDecoder;
 use self::framing::MAX_CONNECT_REQUEST_BYTES;
 use self::window::RequestsInFlight;
+use self::write_scanner::begins_with_write;
 use crate::flow_control::limits::FlowLimits;
 use crate::protocol::clickhouse::ClickHouseExtensions;
 use crate::protocol::failure::RequestFailure;
@@ -178,12 +180,10 @@ impl ConnectionState {
         partial + packets + self.waiting.len() * size_of::<ClientRequest>()
     }
 
-    /// A request that is too large to be decoded behind waiting reads counts as a write.
+    /// Returns whether a write is queued, or has begun to arrive.
     fn has_queued_write(&self) -> bool {
-        let incomplete_bytes = self.partial.len() + self.missing_bytes();
         let mut requests = self.waiting.iter();
-        incomplete_bytes > self.flow_limits.free_input_bytes
-            || requests.any(|request| request.work.needs_leader())
+        begins_with_write(&self.partial) || requests.any(|request| request.work.needs_leader())
     }
 
     /// Returns the number of queued requests.

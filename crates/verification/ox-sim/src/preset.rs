@@ -1,7 +1,7 @@
 //! The two kinds of ensemble run, and the constants in which they differ.
 
 use ox_check::{ConsistencyProperty, Coverage};
-use ox_replica::{FlowLimits, StepLimits};
+use ox_replica::{AdmissionLimits, FlowLimits, StepLimits};
 use serde::{Deserialize, Serialize};
 
 /// The connection limits with [`EnsembleSetup::low_limits`](crate::EnsembleSetup::low_limits).
@@ -12,6 +12,7 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     min_window_bytes: 384,
     free_input_bytes: 192,
     input_bytes: 512,
+    deferred_bytes: 1 << 20,
     small_message_bytes: 64,
     copied_event_bytes: 1,
     copied_backlog_bytes: 16,
@@ -30,7 +31,19 @@ pub(crate) const LOW_STEP_LIMITS: StepLimits = StepLimits {
     expiry_deletions: 16,
 };
 
-/// The number of bytes that a server can have in transit to a client with that setting.
+/// The limits with [`EnsembleSetup::low_admission_limits`](crate::EnsembleSetup::low_admission_limits).
+pub(crate) const LOW_ADMISSION_LIMITS: AdmissionLimits = AdmissionLimits {
+    outstanding_requests: 24,
+    proposed_bytes: 300,
+    forwarded_bytes: 200,
+    max_window_bytes: 700,
+    horizon_ms: 50,
+    intake_bytes: 128,
+    small_submission_bytes: 32,
+    messages_per_turn: 2,
+};
+
+/// The number of bytes that a server can have in transit to a client with the low connection limits.
 pub(crate) const LOW_SOCKET_BUFFER_BYTES: usize = 160;
 
 /// The number of unread bytes after which a client cannot send, with

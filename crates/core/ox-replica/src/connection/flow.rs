@@ -4,6 +4,7 @@
 //! Each round serves reads, sends output, submits writes, and then waits or receives. Invariants:
 //!
 //! - No request runs while the core pauses the connection, except the pings of a moving session.
+//! - Waiting for memory never ends a pause, and the requests of a waiting connection are charged.
 //! - No request runs while unsent responses fill the window. Unsent events stop nothing.
 //! - A full window does not stop reception, and waiting for the core does not stop sending.
 //! - A large transfer continues only in a turn, so a herd of readers does not delay small requests.
@@ -71,7 +72,10 @@ pub struct ConnectionFlow {
     memory: ConnectionMemory,
     receiving: Receiving,
     execution: Execution,
-    /// Present from when the queued requests first wait for the output, until they have all run.
+    /// Present while the core pauses the connection, with the number of bytes that may still be decoded. As in
+    /// Apache ZooKeeper, the client can authenticate meanwhile.
+    pause_room: Option<usize>,
+    /// Present from when the input first waits for the output or for a pause, until it has all run.
     deferred: Option<Box<DeferredInput>>,
     /// Whether the connect response has been sent.
     has_responded: bool,
@@ -84,28 +88,27 @@ pub struct ConnectionFlow {
 }
 
 impl ConnectionFlow {
-    /// Creates the flow of a connection whose early requests have been decoded.
+    /// Creates the flow of a connection whose session has been established.
     pub fn new(driver: &mut impl ConnectionDriver, memory: Arc<ClientMemory>) -> Self {
         let mut activity = ActivityMonitor::default();
         // After a slow handshake, the lease withholds the response until this renewal is confirmed.
         activity.on_request(driver);
         let room = driver.protocol().flow_limits.input_bytes;
-        let receiving = match driver.pause_reason() {
-            Some(_) => Receiving::Paused { room },
-            None => Receiving::Ready,
-        };
-        Self {
+        let mut flow = Self {
             phase: Phase::Start,
             activity,
             memory: ConnectionMemory::new(memory),
-            receiving,
+            receiving: Receiving::Ready,
             execution: Execution::Ready,
+            pause_room: driver.pause_reason().map(|_| room),
             deferred: None,
             has_responded: false,
             has_transfer_turn: false,
             has_large_output: false,
             is_reading: false,
-        }
+        };
+        flow.defer_early_input(driver);
+        flow
     }
 
     /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
@@ -122,7 +125,7 @@ impl ConnectionFlow {
         loop {
             let (next, action) = match self.phase {
                 Phase::Start if driver.is_rate_limited() && !self.is_paused() => {
-                    self.activity.on_wait();
+                    self.begin_wait(driver);
                     (Phase::Start, Some(ConnectionAction::AwaitRateLimit))
                 }
                 Phase::Start => self.serve_reads(driver),
@@ -144,7 +147,7 @@ impl ConnectionFlow {
                 // The waits that follow concern only the output.
                 Phase::Served => (Phase::Confirm, self.submit_requests(driver)),
                 Phase::Confirm if driver.withholds_output() => {
-                    self.activity.on_wait();
+                    self.begin_wait(driver);
                     // This wait may consume the database's wake-up.
                     if self.awaits_database() {
                         self.execution = Execution::Ready;
@@ -152,11 +155,11 @@ impl ConnectionFlow {
                     (Phase::Send, Some(ConnectionAction::AwaitConfirmation))
                 }
                 Phase::Confirm if self.needs_transfer_turn() => {
-                    self.activity.on_wait();
+                    self.begin_wait(driver);
                     (Phase::Confirm, Some(self.await_transfer_turn()))
                 }
                 Phase::Confirm | Phase::Send => (Phase::Submit, Some(ConnectionAction::Send)),
-                Phase::Submit if self.is_paused() => (Phase::Start, self.end_paused_round(driver)),
+                Phase::Submit | Phase::Wait if self.is_paused() => self.end_paused_round(driver),
                 Phase::Submit => (Phase::Wait, self.submit_requests(driver)),
                 Phase::Wait => self.end_round(driver),
                 Phase::Readable if matches!(self.receiving, Receiving::Backlog) => {
@@ -173,6 +176,13 @@ impl ConnectionFlow {
                 return action;
             }
         }
+    }
+
+    /// Prepares a wait within a round.
+    #[cold]
+    fn begin_wait(&mut self, driver: &mut impl ConnectionDriver) {
+        self.activity.on_wait();
+        self.charge_requests(driver, 0);
     }
 
     /// Reports that `submission` waits for room in the intake.

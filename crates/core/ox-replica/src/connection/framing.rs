@@ -16,7 +16,7 @@ use crate::protocol::request::ClientRequest;
 pub const MAX_CONNECT_REQUEST_BYTES: usize = 64 << 10;
 
 /// The size of a packet's length prefix, xid and opcode.
-const PACKET_HEADER_BYTES: usize = 12;
+pub(super) const PACKET_HEADER_BYTES: usize = 12;
 
 impl ConnectionState {
     /// Returns the buffered bytes of an incomplete packet.

@@ -7,8 +7,11 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use ox_proto::time::MonotonicMs;
 
-use super::account::AccountKind;
-use super::limits::{ADMITTED_UPLOADS, MIN_LARGE_MESSAGES, RESERVE, RESERVE_PER_UPLOAD, WINDOWS};
+use super::account::{AccountKind, release};
+use super::limits::{
+    ADMITTED_UPLOADS, DEFERRED_PER_CONNECTION, MIN_LARGE_MESSAGES, MIN_PACKETS, RESERVE,
+    RESERVE_PER_UPLOAD, WINDOWS,
+};
 use super::memory::{AccountUsage, ClientMemory};
 use super::outbox::Outbox;
 use super::stalls::StallTimer;
@@ -19,6 +22,8 @@ pub(crate) struct ConnectionMemory {
     /// This connection's part of [`ClientMemory::usage`], without the buffers of its outbox. Its large
     /// read is the reservation for a multiRead above the packet limit, until that has been served.
     pub(crate) held: AccountUsage,
+    /// Whether its deferred requests are outside their account, so that they delay no other client.
+    pub(crate) is_deferred_separately: bool,
     upload: Option<Box<Upload>>,
 }
 
@@ -48,6 +53,7 @@ impl ConnectionMemory {
         Self {
             shared,
             held: AccountUsage::default(),
+            is_deferred_separately: false,
             upload: None,
         }
     }
@@ -79,9 +85,36 @@ impl ConnectionMemory {
     #[inline]
     pub(crate) fn set_request_bytes(&mut self, bytes: usize, is_deferred: bool) {
         let (input, deferred) = if is_deferred { (0, bytes) } else { (bytes, 0) };
-        let (shared, held) = (&self.shared, &mut self.held);
-        shared.input.charge(&mut held.input, input);
-        shared.deferred.charge(&mut held.deferred, deferred);
+        self.shared.input.charge(&mut self.held.input, input);
+        if deferred != self.held.deferred {
+            self.set_deferred_bytes(deferred);
+        }
+    }
+
+    /// The first connection that exceeds its share moves out of the account, until it has no deferred
+    /// requests left.
+    fn set_deferred_bytes(&mut self, bytes: usize) {
+        let (shared, held) = (&self.shared, &mut self.held.deferred);
+        let share = DEFERRED_PER_CONNECTION.of(shared.deferred.limit());
+        if share > 0 && bytes > share && !shared.has_separate_holder.swap(true, SeqCst) {
+            shared.deferred.charge(held, 0);
+            self.is_deferred_separately = true;
+        }
+        if !self.is_deferred_separately {
+            return shared.deferred.charge(held, bytes);
+        }
+        shared.separate_deferred.charge(held, bytes);
+        if bytes == 0 {
+            self.is_deferred_separately = false;
+            shared.has_separate_holder.store(false, SeqCst);
+        }
+    }
+
+    /// Returns how much input this connection may defer, if its packets have at most `max_packet` bytes.
+    pub(crate) fn max_deferred_bytes(&self, max_packet: usize) -> usize {
+        let packets = max_packet.saturating_mul(MIN_PACKETS);
+        let bytes = self.shared.limits.deferred_bytes.max(packets);
+        bytes.min(self.shared.output.limit())
     }
 
     #[inline]
@@ -207,7 +240,11 @@ impl ConnectionMemory {
     pub(crate) fn contended_bytes(&self, outbox: &Outbox) -> usize {
         let (shared, held) = (&self.shared, &self.held);
         let mut bytes = 0;
-        if shared.deferred.has_waiters() && held.deferred > shared.limits.small_message_bytes {
+        let is_in_account = !self.is_deferred_separately;
+        if is_in_account
+            && shared.deferred.has_waiters()
+            && held.deferred > shared.limits.small_message_bytes
+        {
             bytes += held.deferred;
         }
         if shared.large_reads.has_waiters() {
@@ -225,7 +262,7 @@ impl ConnectionMemory {
                 RoomSource::Queue => &self.shared.admitted_bytes,
                 RoomSource::Reserve => &self.shared.taken_reserve_bytes,
             };
-            total.fetch_sub(room, SeqCst);
+            release(total, room);
             self.shared.input.promise(&mut self.held.awaited_input, 0);
             self.shared.input.wake_oldest();
         }

@@ -12,8 +12,9 @@
 //! 2. *Large reads* drain in the same way. Their requests stay below the limit ([`MIN_LARGE_MESSAGES`]),
 //!    and responses precede them in the queue, so an admitted request can run, unless the limit has
 //!    halved since.
-//! 3. *Deferred requests* drain by running, which needs only the first two accounts. A client that does
-//!    not read until it has sent more than the limit counts as stalled, and is disconnected.
+//! 3. *Deferred requests* drain by running, which needs only the first two accounts. A pause ends with a
+//!    commit, which needs none. One connection cannot fill the account ([`DEFERRED_PER_CONNECTION`]). A client
+//!    that does not read until it has sent more than it may defer is disconnected.
 //! 4. *Input* drains into the core, or moves to the deferred account. An upload that would be deferred
 //!    is admitted only while that account has room. An admitted upload can finish, one is always
 //!    admitted, and stalled ones are disconnected.
@@ -46,7 +47,7 @@ const OUTPUT: Ratio = Ratio(2, 5);
 const OTHER_ACCOUNTS: usize = 3;
 
 /// The number of maximum-size requests that fit in each account.
-const MIN_PACKETS: usize = 4;
+pub(super) const MIN_PACKETS: usize = 4;
 const MIN_ACCOUNT_BYTES: usize = 16 << 20;
 
 /// The number of the largest requests or responses that fit in the account for large reads. Requests are
@@ -86,6 +87,15 @@ pub(super) const RESERVE: Ratio = Ratio(1, 8);
 /// The share of the remaining reserve that one upload may take, so that stalled ones always leave room
 /// for somewhat smaller ones.
 pub(super) const RESERVE_PER_UPLOAD: Ratio = Ratio(1, 4);
+
+/// The share of the deferred account above which one connection at a time no longer counts against it. A limit
+/// of that size would protect the other clients too, but a small server would then accept too little from a
+/// client that does not read while it sends.
+pub(super) const DEFERRED_PER_CONNECTION: Ratio = Ratio(1, 2);
+
+/// The share of [`FlowLimits::free_input_bytes`] that is decoded at once while an account for requests is
+/// full. The smallest requests then take less than [`FlowLimits::small_message_bytes`].
+pub(crate) const DECODING_WHEN_FULL: Ratio = Ratio(1, 4);
 
 /// The share of the session timeout after which a client that cannot renew its session is disconnected.
 pub(crate) const MAX_SILENCE: Ratio = Ratio(2, 3);
@@ -149,6 +159,9 @@ pub struct FlowLimits {
     pub free_input_bytes: usize,
     /// The number of bytes that may be received in a turn, or while the connection is paused.
     pub input_bytes: usize,
+    /// The number of bytes that may be received behind a full window, unless four packets are larger or the
+    /// output's limit is smaller.
+    pub deferred_bytes: usize,
     /// The size up to which a response waits neither for memory nor for a transfer turn. Nor does a request,
     /// once all of it has arrived.
     pub small_message_bytes: usize,
@@ -173,6 +186,7 @@ impl FlowLimits {
         min_window_bytes: 64 << 10,
         free_input_bytes: 8 << 10,
         input_bytes: 64 << 10,
+        deferred_bytes: 64 << 20,
         small_message_bytes: 64 << 10,
         copied_event_bytes: 1 << 10,
         copied_backlog_bytes: 16 << 10,

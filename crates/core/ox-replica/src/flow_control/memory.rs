@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::task::Waker;
 
 use super::account::{Account, AccountKind, Place, Purpose, Ticket};
@@ -15,6 +15,9 @@ pub struct ClientMemory {
     pub(crate) limits: &'static FlowLimits,
     pub(crate) output: Account,
     pub(crate) deferred: Account,
+    /// The deferred requests of the one connection that holds them outside that account.
+    pub(super) separate_deferred: Account,
+    pub(super) has_separate_holder: AtomicBool,
     pub(crate) input: Account,
     pub(crate) large_reads: Account,
     /// The part of the output account that holds watch events.
@@ -52,6 +55,8 @@ impl ClientMemory {
             limits,
             output: Account::default(),
             deferred: Account::default(),
+            separate_deferred: Account::default(),
+            has_separate_holder: AtomicBool::new(false),
             input: Account::default(),
             large_reads: Account::default(),
             event_bytes: AtomicUsize::new(0),
@@ -87,11 +92,16 @@ impl ClientMemory {
             output: self.output.used(),
             events: self.event_bytes(),
             windows: self.output.promised(),
-            deferred: self.deferred.used(),
+            deferred: self.deferred.used() + self.separate_deferred_bytes(),
             input: self.input.used(),
             awaited_input: self.input.promised(),
             large_reads: self.large_reads.used(),
         }
+    }
+
+    /// Returns the part of [`AccountUsage::deferred`] that does not count against its limit.
+    pub fn separate_deferred_bytes(&self) -> usize {
+        self.separate_deferred.used()
     }
 
     #[inline]

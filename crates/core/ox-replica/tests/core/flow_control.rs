@@ -1,9 +1,11 @@
 //! Who waits for memory, and who is disconnected for it.
 
+mod deferral;
 mod eviction;
 mod intake;
 mod large_reads;
 mod outbox;
+mod pauses;
 mod reception;
 mod small_messages;
 
@@ -18,6 +20,8 @@ use crate::server::*;
 use crate::test_driver::{TestDriver, Wait};
 
 const MB: usize = 1_000_000;
+
+const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
 
 /// Returns a database in which `/0` to `/9` have one megabyte each.
 fn database() -> Database {

@@ -56,6 +56,7 @@ pub(crate) struct TestDriver {
     pub(crate) in_flight: usize,
     /// The number of turns that the connection has waited for.
     pub(crate) turns: usize,
+    pub(crate) pause_reason: Option<PauseReason>,
     pub(crate) has_lease: bool,
     pub(crate) withholds_output: bool,
     pub(crate) is_rate_limited: bool,
@@ -91,6 +92,7 @@ impl TestDriver {
             is_writing: false,
             in_flight: 0,
             turns: 0,
+            pause_reason: None,
             has_lease: false,
             withholds_output: false,
             is_rate_limited: false,
@@ -235,7 +237,7 @@ impl ConnectionDriver for TestDriver {
     }
 
     fn pause_reason(&self) -> Option<PauseReason> {
-        None
+        self.pause_reason
     }
 
     fn now(&self) -> MonotonicMs {

@@ -241,7 +241,7 @@ impl ClientConnection {
         // A cut-off during the handshake could not find this connection by its session.
         self.check_not_cut_off(session)?;
         self.client.with_requests(RequestRecord::start);
-        self.decode_received_bytes(&[])
+        Ok(())
     }
 
     fn check_not_cut_off(&self, session: SessionId) -> Result<(), CloseReason> {

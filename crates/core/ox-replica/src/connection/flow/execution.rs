@@ -51,7 +51,7 @@ impl ConnectionFlow {
 
     /// Returns the size of the responses that may be added while the core has none of the requests.
     ///
-    /// Only a decoded write gains from running ahead of the client. Without one, the connection stays a batch of
+    /// Only a write gains from running ahead of the client. Without one, the connection stays a batch of
     /// reads ahead, which saves memory.
     #[inline]
     pub(super) fn room_for_responses(&self, driver: &mut impl ConnectionDriver) -> usize {
@@ -65,7 +65,12 @@ impl ConnectionFlow {
             limits.output_bytes
         };
         let window = self.memory.window(unsent);
-        if unsent >= usual && protocol.has_queued_write() {
+        let has_deferred_write = || {
+            self.deferred
+                .as_ref()
+                .is_some_and(|input| input.has_write())
+        };
+        if unsent >= usual && (has_deferred_write() || protocol.has_queued_write()) {
             window.saturating_sub(unsent).min(limits.output_bytes)
         } else {
             window.min(usual).saturating_sub(unsent)

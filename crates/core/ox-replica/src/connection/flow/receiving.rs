@@ -4,6 +4,7 @@ use super::waiting::await_activity;
 use super::{ConnectionFlow, Phase, Transition};
 use crate::connection::driver::{ConnectionAction, ConnectionDriver};
 use crate::flow_control::account::{AccountKind, Purpose};
+use crate::flow_control::limits::DECODING_WHEN_FULL;
 use crate::flow_control::memory::Waiter;
 
 /// What the next receive waits for, apart from input.
@@ -14,17 +15,12 @@ pub(super) enum Receiving {
     Backlog,
     /// Further input needs room in an account.
     AwaitsMemory(Waiter),
-    /// The core has paused the connection, and `room` more bytes may be received. As in Apache ZooKeeper,
-    /// the client can authenticate meanwhile.
-    Paused {
-        room: usize,
-    },
 }
 
 impl ConnectionFlow {
     #[inline]
     pub(super) fn is_paused(&self) -> bool {
-        matches!(self.receiving, Receiving::Paused { .. })
+        self.pause_room.is_some()
     }
 
     #[inline]
@@ -47,7 +43,7 @@ impl ConnectionFlow {
     /// Ends a round after which the connection takes more input.
     #[inline]
     pub(super) fn await_input(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
-        let can_decode = self.deferred_bytes() > 0 && self.may_decode_deferred_input(driver);
+        let can_decode = self.deferred_bytes() > 0 && self.decodes_input(driver);
         let has_waited = self.lacks_input_room();
         // A large upload joins the queue before its next bytes arrive, because a waiter cannot stall.
         let is_uploading = self.memory.has_upload() && !is_small(driver);
@@ -62,15 +58,21 @@ impl ConnectionFlow {
         }
     }
 
-    /// A short queue is extended, so that a write behind a few waiting reads lets them run ahead of their
-    /// client.
-    fn may_decode_deferred_input(&self, driver: &mut impl ConnectionDriver) -> bool {
+    /// Returns whether further input is decoded, or else deferred. A paused client may need to authenticate
+    /// or ping behind its other requests.
+    #[inline]
+    fn decodes_input(&self, driver: &mut impl ConnectionDriver) -> bool {
+        !driver.protocol().has_queued_requests() || self.is_paused()
+    }
+
+    /// Takes over the input that has arrived during the handshake.
+    pub(super) fn defer_early_input(&mut self, driver: &mut impl ConnectionDriver) {
         let protocol = driver.protocol();
-        if !protocol.has_queued_requests() {
-            return true;
+        let early = std::mem::take(&mut protocol.partial);
+        if !early.is_empty() {
+            self.deferred.get_or_insert_default().push(&early, protocol);
+            self.phase = Phase::Deferred;
         }
-        protocol.buffered_request_bytes() < protocol.flow_limits.free_input_bytes
-            && !self.memory.shared.deferred.is_full()
     }
 
     /// Reports that input has ended a wait.
@@ -81,7 +83,7 @@ impl ConnectionFlow {
 
     #[inline]
     pub(super) fn begin_receiving(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
-        if self.is_paused() || self.admit(driver) {
+        if self.admit(driver) {
             self.receive(driver)
         } else {
             (Phase::Wait, None)
@@ -133,6 +135,7 @@ impl ConnectionFlow {
                 let bytes = driver.protocol().large_read_bytes();
                 self.memory.admit_large_read(bytes, is_next)
             }
+            AccountKind::Deferred if self.memory.is_deferred_separately => true,
             AccountKind::Deferred | AccountKind::Output => is_next && account.is_below_limit(),
         };
         if is_admitted {
@@ -155,15 +158,12 @@ impl ConnectionFlow {
 
     #[inline]
     fn receive(&self, driver: &mut impl ConnectionDriver) -> Transition {
-        let limit = match self.receiving {
-            Receiving::Paused { room } => room,
-            _ if driver.protocol().has_queued_requests() => {
-                let limit = driver.protocol().flow_limits.input_bytes;
-                let action = ConnectionAction::ReceiveDeferred(limit);
-                return (Phase::Receiving { limit }, Some(action));
-            }
-            _ => self.decoding_limit(driver, matches!(self.receiving, Receiving::Backlog)),
-        };
+        if !self.decodes_input(driver) {
+            let limit = driver.protocol().flow_limits.input_bytes;
+            let action = ConnectionAction::ReceiveDeferred(limit);
+            return (Phase::Receiving { limit }, Some(action));
+        }
+        let limit = self.decoding_limit(driver, matches!(self.receiving, Receiving::Backlog));
         let action = ConnectionAction::Receive(limit);
         (Phase::Receiving { limit }, Some(action))
     }
@@ -173,11 +173,15 @@ impl ConnectionFlow {
     fn decoding_limit(&self, driver: &mut impl ConnectionDriver, has_turn: bool) -> usize {
         let (memory, protocol) = (&self.memory.shared, driver.protocol());
         let limits = protocol.flow_limits;
-        if has_turn && !memory.input.is_full() && !memory.deferred.is_full() {
-            return limits.input_bytes;
-        }
+        let new_bytes = if memory.input.is_full() || memory.deferred.is_full() {
+            DECODING_WHEN_FULL.of(limits.free_input_bytes)
+        } else if has_turn {
+            limits.input_bytes
+        } else {
+            limits.free_input_bytes
+        };
         // The rest of an incomplete request is only copied.
-        (limits.free_input_bytes + protocol.missing_bytes()).min(limits.input_bytes)
+        (new_bytes + protocol.missing_bytes()).min(self.pause_room.unwrap_or(limits.input_bytes))
     }
 
     #[cold]
@@ -185,13 +189,17 @@ impl ConnectionFlow {
         &mut self,
         driver: &mut impl ConnectionDriver,
     ) -> Transition {
-        let limit = if driver.protocol().has_queued_requests() {
-            driver.protocol().flow_limits.free_input_bytes
-        } else {
-            self.decoding_limit(driver, true)
-        };
+        let limit = self.decoding_limit(driver, true);
         let piece = self.deferred.as_mut().and_then(|input| input.pop(limit));
+        self.on_decoding(piece.as_ref().map_or(0, Vec::len));
         (Phase::Start, piece.map(ConnectionAction::Decode))
+    }
+
+    #[inline]
+    fn on_decoding(&mut self, count: usize) {
+        if let Some(room) = &mut self.pause_room {
+            *room = room.saturating_sub(count);
+        }
     }
 
     /// Reports that [`ConnectionAction::Receive`] has read `count` bytes from the socket, and whether the
@@ -208,13 +216,12 @@ impl ConnectionFlow {
     ) {
         let has_more = self.end_receiving(count) || has_buffered_input;
         let is_copy = driver.protocol().partial_packet().len() >= count.max(1);
-        self.receiving = match self.receiving {
-            Receiving::Paused { room } => Receiving::Paused {
-                room: room.saturating_sub(count),
-            },
-            _ if has_more && !is_copy => Receiving::Backlog,
-            _ => Receiving::Ready,
+        self.receiving = if has_more && !is_copy {
+            Receiving::Backlog
+        } else {
+            Receiving::Ready
         };
+        self.on_decoding(count);
         if self.memory.has_upload() {
             // Charging first keeps the sum of used and promised bytes from dipping.
             self.charge_requests(driver, 0);
@@ -247,7 +254,7 @@ impl ConnectionFlow {
             None => input.has_ended = true,
             Some([]) => {}
             Some(bytes) => {
-                input.push(bytes, driver.protocol().flow_limits.input_bytes);
+                input.push(bytes, driver.protocol());
                 self.activity.on_received(driver);
             }
         }
@@ -267,7 +274,9 @@ impl ConnectionFlow {
     #[inline]
     pub(super) fn settle(&mut self, driver: &mut impl ConnectionDriver) {
         let has_requests = driver.protocol().has_queued_requests();
-        if !has_requests && self.deferred_bytes() == 0 {
+        if self.is_paused() && driver.protocol().buffered_request_bytes() > 0 {
+            self.deferred.get_or_insert_default();
+        } else if !has_requests && self.deferred_bytes() == 0 {
             self.deferred = None;
         }
         if !has_requests && driver.protocol().large_read_bytes() == 0 {
@@ -281,6 +290,7 @@ impl ConnectionFlow {
         self.charge_requests(driver, 0);
     }
 
+    /// Charges the connection's input, and the `submitted_bytes` that have left its queue.
     #[inline]
     pub(super) fn charge_requests(
         &mut self,

@@ -10,31 +10,29 @@ use crate::flow_control::eviction::{Eviction, EvictionReason};
 use crate::output::PauseReason;
 
 impl ConnectionFlow {
-    /// Returns `None` if the pause has ended.
     #[cold]
-    pub(super) fn end_paused_round(
-        &mut self,
-        driver: &mut impl ConnectionDriver,
-    ) -> Option<ConnectionAction> {
+    pub(super) fn end_paused_round(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
         self.activity.on_wait();
         if driver.is_closing() {
-            return Some(ConnectionAction::Close);
+            return (Phase::Start, Some(ConnectionAction::Close));
         }
         let Some(reason) = driver.pause_reason() else {
-            self.receiving = Receiving::Ready;
-            return None;
+            self.pause_room = None;
+            return (Phase::Start, None);
         };
+        self.settle(driver);
         let can_serve = reason == PauseReason::Move
             && !self.awaits_database()
             && driver.protocol().has_queued_pings();
-        if can_serve && !driver.is_writing() {
-            return Some(ConnectionAction::AwaitTurn);
-        }
         let has_large_block = driver.encoded_block_bytes() > Some(0);
-        let has_room = !matches!(self.receiving, Receiving::Paused { room: 0 });
-        Some(ConnectionAction::AwaitActivity {
-            for_input: has_room && !has_large_block,
-        })
+        if can_serve && !driver.is_writing() {
+            (Phase::Start, Some(ConnectionAction::AwaitTurn))
+        } else if self.pause_room > Some(0) && !has_large_block {
+            self.await_input(driver)
+        } else {
+            self.stop_waiting_for_input_room();
+            (Phase::Start, Some(await_activity(false)))
+        }
     }
 
     #[inline]
@@ -81,8 +79,12 @@ impl ConnectionFlow {
         }
         // The client may read nothing until it has sent its remaining requests. ClickHouse does read,
         // and its codec limits the unanswered requests.
-        let has_ended = self.deferred.get_or_insert_default().has_ended;
-        await_activity(!lacks_memory && !has_ended && driver.encoded_block_bytes().is_none())
+        let limit = self
+            .memory
+            .max_deferred_bytes(driver.protocol().limits.packet);
+        let input = self.deferred.get_or_insert_default();
+        let may_defer = !input.has_ended && input.len < limit;
+        await_activity(!lacks_memory && may_defer && driver.encoded_block_bytes().is_none())
     }
 
     /// Returns the account in whose queue the connection waits.

@@ -6,8 +6,6 @@ use ox_replica::{AccountKind, AccountUsage, Charge, EvictionReason};
 use super::*;
 use crate::test_driver::{TIMEOUT_MS, large_memory, memory_with};
 
-const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
-
 #[test]
 fn lagging_watcher_reads_and_writes() {
     let (memory, database) = (large_memory(), database());
@@ -19,7 +17,7 @@ fn lagging_watcher_reads_and_writes() {
 }
 
 #[test]
-fn reads_run_ahead_of_their_client_only_for_a_decoded_write() {
+fn reads_run_ahead_of_their_client_only_for_a_write() {
     let (memory, database) = (large_memory(), database());
     let reads: Vec<u8> = (0..5).flat_map(read).collect();
     let [mut reader, mut writer] = [(); 2].map(|()| Client::new(&memory));
@@ -67,26 +65,6 @@ fn write_is_submitted_while_the_lease_withholds_output() {
     client.flow.on_readable();
     assert_eq!(client.send(&database, &write(1)), Wait::Confirmation);
     assert_eq!(client.driver.in_flight, 1);
-}
-
-#[test]
-fn full_window_defers_requests_up_to_the_limit_of_their_account() {
-    let (memory, database) = (memory_with(100 * MB, MB), database());
-    let mut client = Client::new(&memory);
-    client.send(&database, &read(0).repeat(20));
-    let mut writes = 0;
-    while writes < 200 && client.send(&database, &write(MB)) == Wait::Input {
-        writes += 1;
-    }
-    assert_eq!((writes, client.driver.in_flight), (100, 0));
-    let usage = memory.usage();
-    let megabytes = [usage.output, usage.deferred, usage.input].map(|bytes| bytes / MB);
-    assert_eq!(megabytes, [1, 100, 0]);
-
-    client.driver.socket_room = usize::MAX;
-    assert_eq!(client.send(&database, &[]), Wait::Input);
-    assert_eq!(client.driver.in_flight, 101);
-    assert_eq!(memory.usage(), AccountUsage::default());
 }
 
 #[test]
