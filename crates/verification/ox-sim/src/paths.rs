@@ -44,11 +44,15 @@ pub enum CodePath {
     Starved,
     Unread,
     EventOverflow,
+    IntakeWait,
+    IntakeShare,
+    WriteWindow,
+    UnreadLink,
 }
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 44] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
@@ -89,6 +93,10 @@ impl CodePath {
         Self::Starved,
         Self::Unread,
         Self::EventOverflow,
+        Self::IntakeWait,
+        Self::IntakeShare,
+        Self::WriteWindow,
+        Self::UnreadLink,
     ];
 
     /// The number of seeds that are expected to reach every path, and to exercise every property.
@@ -137,6 +145,10 @@ impl CodePath {
             Self::Starved => "starved client evicted",
             Self::Unread => "unread client evicted",
             Self::EventOverflow => "watcher evicted at an overflow",
+            Self::IntakeWait => "submission waits for the intake",
+            Self::IntakeShare => "submission divided",
+            Self::WriteWindow => "write admitted by the window",
+            Self::UnreadLink => "leader's link waits for the log",
         }
     }
 }

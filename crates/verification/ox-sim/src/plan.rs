@@ -438,6 +438,12 @@ pub struct EnsembleSetup {
     /// reach them.
     #[serde(default)]
     pub low_limits: bool,
+    /// The same for the admission of writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub low_admission_limits: bool,
+    /// The memory in bytes from which each learner derives the limit for its unsynced log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_memory: Option<usize>,
     /// The limits of each server's output and input accounts in bytes, instead of the smallest real ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_limits: Option<(usize, usize)>,

@@ -4,6 +4,7 @@
 //! aspect of a plan uses a separate random stream.
 
 mod backpressure;
+mod bursts;
 mod leader_changes;
 mod observer_moves;
 mod operator_errors;

@@ -346,13 +346,17 @@ impl<'a> Episode<'a> {
         self.write_large_values(at, self.client);
     }
 
-    /// The requests behind the full window exceed the limit of their account.
+    /// The requests behind the full window exceed what a connection may defer. Those of a second client
+    /// exceed the limit of their account.
     fn send_too_much_without_reading(&mut self) {
         self.clear_period();
-        self.plan.setup.blocking_clients = vec![self.client];
-        self.send_reads_and_large_writes();
+        self.plan.setup.blocking_clients = vec![self.client, self.other];
         for _ in 0..2 {
-            self.write_large_values(self.at + 300_000, self.client);
+            self.send_reads_and_large_writes();
+            for _ in 0..2 {
+                self.write_large_values(self.at + 300_000, self.client);
+            }
+            std::mem::swap(&mut self.client, &mut self.other);
         }
     }
 

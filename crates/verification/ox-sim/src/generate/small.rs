@@ -1,6 +1,7 @@
 //! Generates the ensemble and the faults of a plan with [`Preset::Small`].
 
 use super::backpressure::add_backpressure;
+use super::bursts::{add_bursts, add_low_write_limits};
 use super::session_lifetimes::add_session_scenario;
 use super::slow_clients::{add_slow_clients, add_tour};
 use super::small_workload::generate_workload;
@@ -34,8 +35,9 @@ pub fn generate_small_plan(seed: u64) -> SimulationPlan {
         setup,
     };
     add_backpressure(&mut plan);
-    if !add_tour(&mut plan) && !add_session_scenario(&mut plan) {
+    if !add_tour(&mut plan) && !add_bursts(&mut plan) && !add_session_scenario(&mut plan) {
         add_slow_clients(&mut plan);
+        add_low_write_limits(&mut plan);
     }
     plan
 }

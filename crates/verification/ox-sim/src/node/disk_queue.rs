@@ -19,6 +19,10 @@ pub(crate) struct DiskQueue {
     pub(crate) is_busy: bool,
     /// The number of batches of log records written to the disk.
     pub(crate) batches: u64,
+    /// How long the job in progress takes, in virtual microseconds.
+    pub(crate) job_us: i64,
+    /// The rate of the last batch.
+    pub(crate) bytes_per_ms: usize,
 }
 
 impl DiskQueue {
@@ -30,6 +34,15 @@ impl DiskQueue {
             Some(DiskJob::Records(records)) if is_open => records.push(record),
             _ => self.jobs.push_back(DiskJob::Records(vec![record])),
         }
+    }
+
+    /// Returns the size of each record that is not durable yet.
+    pub(crate) fn record_sizes(&self) -> impl Iterator<Item = usize> {
+        let records = self.jobs.iter().flat_map(|job| match job {
+            DiskJob::Records(records) => &records[..],
+            DiskJob::Request(_) | DiskJob::Restore(..) => &[],
+        });
+        records.map(|(_, payload)| payload.len())
     }
 
     pub(crate) fn queue_request(&mut self, request: DiskRequest) {

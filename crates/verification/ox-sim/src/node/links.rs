@@ -16,6 +16,7 @@ use ox_txnlog::DataDirs;
 use ox_zab::{LinkId, LogSearchResult, is_urgent_packet};
 use ox_zab_net::parts::{
     Chunk, DecodeOutcome, InboundDecoder, IncomingSnapshot, LinkQueue, LinkWrite, QueueSizes,
+    packet_memory,
 };
 use ox_zab_net::{BoxError, SnapshotSink};
 
@@ -23,6 +24,7 @@ use super::votes::node_index_for_server;
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::net::{ConnId, ConnectionInitiator, DialResult, PortKind};
+use crate::paths::CodePath;
 use crate::queue::{ProcessEvent, ProcessId};
 
 /// Maximum length of the first packet of a connection.
@@ -33,6 +35,9 @@ const ZNODES_PER_CHUNK: usize = 200;
 
 /// How long a slow disk takes to read one record of the log.
 const SLOW_RECORD_READ: Duration = Duration::from_millis(20);
+
+/// The size of one read from a link whose owner has limited its room.
+const READ_BYTES: usize = 256;
 
 /// The maximum number of attempts to connect to a leader.
 const MAX_CONNECT_ATTEMPTS: u32 = 5;
@@ -55,6 +60,10 @@ enum OutboundSource {
 
 struct PeerLink {
     conn: Option<(ConnId, usize)>,
+    /// The bytes in the socket.
+    unread: Vec<u8>,
+    /// How much more the owner has room for, if it has set a limit.
+    room: Option<usize>,
     inbound: InboundDecoder,
     out: LinkQueue<OutboundSource>,
     /// The write in progress, which the next [`ProcessEvent::Pull`] continues.
@@ -168,6 +177,8 @@ impl QuorumLinks {
         let link = LinkId(self.next);
         let it = PeerLink {
             conn: None,
+            unread: Vec::new(),
+            room: None,
             inbound,
             out: LinkQueue::new(queue_sizes(env)),
             writing: None,
@@ -364,9 +375,43 @@ impl QuorumLinks {
         };
         if let Some(it) = self.links.get_mut(&link) {
             it.last_activity = env.now;
-            it.inbound.buffer_mut().extend_from_slice(bytes);
+            it.unread.extend_from_slice(bytes);
         }
-        self.decode_inbound(env, link, inputs);
+        self.read_socket(env, link, inputs);
+    }
+
+    pub(crate) fn set_receive_room(
+        &mut self,
+        env: &mut SimEnv,
+        link: LinkId,
+        bytes: usize,
+        inputs: &mut Vec<CoreInput>,
+    ) {
+        if let Some(state) = self.links.get_mut(&link) {
+            state.room = Some(bytes);
+            self.read_socket(env, link, inputs);
+        }
+    }
+
+    pub(crate) fn has_unread_bytes(&self) -> bool {
+        self.links.values().any(|state| !state.unread.is_empty())
+    }
+
+    fn read_socket(&mut self, env: &mut SimEnv, link: LinkId, inputs: &mut Vec<CoreInput>) {
+        while let Some(state) = self.links.get_mut(&link)
+            && !state.unread.is_empty()
+        {
+            let count = match state.room {
+                None => state.unread.len(),
+                Some(0) => return env.count_path(self.id.node_index, CodePath::UnreadLink),
+                Some(_) => state.unread.len().min(READ_BYTES),
+            };
+            state
+                .inbound
+                .buffer_mut()
+                .extend(state.unread.drain(..count));
+            self.decode_inbound(env, link, inputs);
+        }
     }
 
     fn on_handshake_bytes(
@@ -416,6 +461,9 @@ impl QuorumLinks {
             match it.inbound.decode_next() {
                 Ok(DecodeOutcome::More) => return,
                 Ok(DecodeOutcome::Packets(packets)) => {
+                    it.room = it
+                        .room
+                        .map(|room| room.saturating_sub(packet_memory(&packets)));
                     for packet in packets {
                         env.trace
                             .record_packet(env.now, self.id.node_index, link, &packet);

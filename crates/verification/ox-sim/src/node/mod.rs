@@ -1,5 +1,6 @@
 //! A simulated machine with its disk, clocks and server process.
 
+mod backlog_checks;
 mod connections;
 mod directory;
 mod disk_queue;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ox_proto::{PeerState, ReconfigRequest, Zxid};
 use ox_replica::{
     AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreEvent, CoreInput, CoreOutput,
-    CoreSettings, Database, EventCache, ServerMode,
+    CoreSettings, Database, EventCache, ServerMode, WriteAdmission,
 };
 use ox_session::DigestAlgorithm;
 use ox_store::{
@@ -16,6 +16,7 @@ use ox_txnlog::{DataDirs, DirLock, purge_old_files};
 use ox_zab::{DiskCompletion, DiskRequest, NetworkAction, PeerInput, TransferTarget};
 use ox_zab_net::MemberConfigs;
 
+use super::backlog_checks::BacklogLedger;
 use super::connections::{ClientConnections, MAX_FRAME_BYTES};
 use super::directory::FOREIGN_ENSEMBLE_ZNODE_ROOT;
 use super::disk_queue::{DiskJob, DiskQueue};
@@ -45,6 +46,8 @@ pub(crate) struct ServerProcess {
     pub(super) votes: ElectionConnections,
     pub(super) links: QuorumLinks,
     pub(crate) connections: ClientConnections,
+    pub(super) admission: WriteAdmission,
+    pub(super) backlog: BacklogLedger,
     pub(super) turns: CoreTurns,
     pub(super) operator: OperatorClient,
     pub(super) work: DiskQueue,
@@ -178,6 +181,8 @@ impl ServerProcess {
                 env.invariants
                     .check_visible_state(self.id.node_index, &self.visible_state(env.now));
             }
+            self.limit_upstream_link(env);
+            self.check_backlog(env);
             if !self.run_core(env) {
                 break;
             }
@@ -190,6 +195,18 @@ impl ServerProcess {
             self.timer = (due, self.timer.1 + 1);
             self.id
                 .schedule(&mut env.queue, due, ProcessEvent::Timer(self.timer.1));
+        }
+    }
+
+    /// Lets a learner read as much from its leader as its log has room for, once it has handled all input.
+    fn limit_upstream_link(&mut self, env: &mut SimEnv) {
+        if env.setup.member_memory.is_some()
+            && !self.turns.is_busy()
+            && self.turns.waiting.is_empty()
+            && let Some((link, bytes)) = self.core.peer().receive_room()
+        {
+            self.links
+                .set_receive_room(env, link, bytes, &mut self.turns.waiting);
         }
     }
 
@@ -230,9 +247,11 @@ impl ServerProcess {
         let node_index = self.id.node_index;
         let accounts = self.connections.accounts();
         let mut events = EventCache::new(&accounts);
+        let mut appended = None;
         while let Some(output) = self.core.poll_output() {
             match output {
                 CoreOutput::Append(batch) => {
+                    appended = batch.last().map(|(zxid, _)| zxid);
                     for (zxid, payload) in batch.iter() {
                         env.invariants.on_append(node_index, zxid, payload);
                         self.work.queue_record(zxid, payload);
@@ -312,6 +331,7 @@ impl ServerProcess {
                         env.invariants.on_step_down(env.now, self.epoch, last);
                     }
                     (self.mode, self.epoch) = (mode, epoch);
+                    self.admission.on_role_change();
                     self.connections.wake_all();
                     env.invariants.on_mode_changed(node_index, mode, epoch);
                 }
@@ -386,6 +406,10 @@ impl ServerProcess {
                 }
             }
         }
+        self.admission
+            .on_outputs(&self.core, appended, self.work.bytes_per_ms);
+        self.admission
+            .on_turn(&self.core, self.clock.read_at(env.now).monotonic_ms);
     }
 
     /// Starts the next disk job.
@@ -403,6 +427,7 @@ impl ServerProcess {
             let (least, most) = env.setup.preset.constants().slow_disk_delay;
             takes += env.disk.next_in_range(least, most);
         }
+        self.work.job_us = takes;
         self.id
             .schedule(&mut env.queue, env.now + takes, ProcessEvent::Disk);
     }
@@ -416,6 +441,9 @@ impl ServerProcess {
         let done = match job {
             DiskJob::Records(records) => {
                 self.work.batches += 1;
+                let bytes: usize = records.iter().map(|(_, payload)| payload.len()).sum();
+                let job_ms = usize::try_from(self.work.job_us / 1000).expect("a duration");
+                self.work.bytes_per_ms = bytes / job_ms.max(1);
                 let at = env.now + self.clock.to_virtual_micros(1000);
                 self.id
                     .schedule(&mut env.queue, at, ProcessEvent::Idle(self.work.batches));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ox_proto::{EnsembleConfig, MemberRole, ReconfigRules};
-use ox_replica::{Core, Database};
+use ox_replica::{Core, Database, WriteAdmission};
 use ox_store::{
     DiskStore, MemberSettings, StartError, StartedStore, StoreSettings, load_stored_configs,
     start_store,
@@ -18,6 +18,7 @@ use ox_zab::{
 };
 use ox_zab_net::MemberConfigs;
 
+use super::backlog_checks::BacklogLedger;
 use super::connections::{ClientConnections, MAX_FRAME_BYTES};
 use super::directory::write_initial_snapshot;
 use super::disk_queue::DiskQueue;
@@ -250,13 +251,17 @@ impl SimNode {
         }
         peer.set_startup_state(data);
         let connections = ClientConnections::new(env, id, &core_settings, clock);
-        let core = Core::new(
+        let admission = WriteAdmission::new(connections.intake());
+        let mut core = Core::new(
             core_settings,
             peer,
             &mut database,
             HASH_SEED,
             clock.read_at(env.now),
         );
+        if let Some(bytes) = env.setup.member_memory {
+            core.set_available_memory(bytes as u64);
+        }
         let members = MemberConfigs {
             committed: config,
             last_seen: None,
@@ -273,6 +278,8 @@ impl SimNode {
             dirs,
             _lock: lock,
             connections,
+            admission,
+            backlog: BacklogLedger::default(),
             operator: OperatorClient::default(),
             work: DiskQueue::default(),
             turns: CoreTurns::default(),

@@ -5,9 +5,10 @@
 use std::collections::VecDeque;
 
 use ox_proto::{PacketType, SessionId};
-use ox_replica::CoreInput;
+use ox_replica::{AdmittedRequests, CoreInput};
 use ox_zab::PeerInput;
 
+use super::connections::admission_limits;
 use super::process::ServerProcess;
 use crate::env::SimEnv;
 use crate::paths::CodePath;
@@ -44,7 +45,7 @@ impl ServerProcess {
     pub(super) fn run_core(&mut self, env: &mut SimEnv) -> bool {
         let is_blocked = self.connections.blocks_core();
         if !self.turns.is_busy() {
-            self.turns.current = self.next_turn(env.now);
+            self.turns.current = self.next_turn(env);
             if is_blocked && self.turns.is_busy() {
                 env.count_path(self.id.node_index, CodePath::CoreAwaitsRead);
             }
@@ -95,7 +96,8 @@ impl ServerProcess {
         due.map(|due| self.clock.virtual_time_at(due))
     }
 
-    fn next_turn(&mut self, now: i64) -> Option<Turn> {
+    fn next_turn(&mut self, env: &mut SimEnv) -> Option<Turn> {
+        let now = env.now;
         let (turns, mut inputs) = (&mut self.turns, VecDeque::new());
         if turns.is_restoring {
             inputs.extend(turns.disk_results.drain(..));
@@ -123,12 +125,33 @@ impl ServerProcess {
                 });
             }
             inputs.extend(turns.disk_results.drain(..).chain(turns.waiting.drain(..)));
+            self.take_messages(env, &mut inputs);
         }
         (!inputs.is_empty()).then_some(Turn {
             inputs,
             started_at: now,
             resume_at: None,
         })
+    }
+
+    /// Takes as many of the connections' messages as the admission allows.
+    fn take_messages(&mut self, env: &mut SimEnv, inputs: &mut VecDeque<CoreInput>) {
+        let now = self.clock.read_at(env.now).monotonic_ms;
+        let messages = &mut self.connections.messages;
+        if messages.is_empty() || !self.admission.accepts_writes(&self.core, || now) {
+            return;
+        }
+        let count = messages.len().min(self.admission.messages_per_turn());
+        for (client, admitted) in messages.drain(..count) {
+            inputs.push_back(match admitted {
+                Some(AdmittedRequests { requests, permit }) => {
+                    self.admission.on_requests(permit);
+                    CoreInput::Requests { client, requests }
+                }
+                None => CoreInput::Disconnected { client },
+            });
+        }
+        self.check_admission(env, &admission_limits(&env.setup));
     }
 
     /// Returns the turn unless it is complete.

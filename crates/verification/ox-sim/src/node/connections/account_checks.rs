@@ -42,7 +42,10 @@ impl ClientConnections {
         });
         for (kind, has_room) in [
             (AccountKind::Output, usage.output < limits.output),
-            (AccountKind::Deferred, usage.deferred < limits.deferred),
+            (
+                AccountKind::Deferred,
+                usage.deferred - accounts.separate_deferred_bytes() < limits.deferred,
+            ),
             (AccountKind::Input, only_waiters_hold_input),
             (
                 AccountKind::LargeReads,

@@ -1,14 +1,13 @@
 //! Performs the actions of the production [`ConnectionFlow`] in virtual time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
     AccountKind, AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _,
-    ConnectionFlow, CoreInput, DatabaseAccess, EstimateSource, PauseReason, ReadBatch, ReadContext,
-    ReadStopReason,
+    ConnectionFlow, DatabaseAccess, EstimateSource, LargeRequestReservation, PauseReason,
+    ReadBatch, ReadContext, ReadStopReason, Submission,
 };
 
 use super::checks;
@@ -18,17 +17,14 @@ use super::stepped_read::SteppedRead;
 use super::task::TaskContext;
 use crate::paths::CodePath;
 
-/// How long the core may take to accept requests while memory is short.
-const SUBMIT_DELAY: Duration = Duration::from_millis(200);
-
 /// An action that has not finished.
 enum Wait {
     /// Ends with a wake-up, with input if `for_input`, or with room for unsent output.
     Activity {
         for_input: bool,
     },
-    /// The core has room for the requests at this time.
-    Submit(Vec<ClientRequest>, i64),
+    /// The core's queue is full until this time. The requests then wait for the intake.
+    Submit(Submission, i64),
     Turn(i64),
     Confirmation,
     RateLimit,
@@ -47,20 +43,16 @@ pub(super) struct FlowDriver {
 }
 
 impl FlowDriver {
-    pub(super) fn new(
-        cx: &TaskContext<'_>,
-        state: &mut SharedState,
-        session: SessionId,
-    ) -> Result<Self, Disconnect> {
-        decode(cx, state, &[])?;
-        Ok(Self {
+    pub(super) fn new(cx: &TaskContext<'_>, state: &mut SharedState, session: SessionId) -> Self {
+        state.ledger.deferred_bytes = state.protocol.partial_packet().len();
+        Self {
             flow: ConnectionFlow::new(state, Arc::clone(cx.memory)),
             session,
             wait: None,
             has_responded: false,
             is_downloading: false,
             next_check: None,
-        })
+        }
     }
 
     pub(super) fn flow(&self) -> &ConnectionFlow {
@@ -92,12 +84,9 @@ impl FlowDriver {
                 return Ok(());
             }
             state.ledger.awaited_memory = self.flow.awaited_account();
-            state.ledger.on_action(
-                &state.protocol,
-                state.in_core,
-                state.pause_reason.is_some(),
-                &action,
-            );
+            state
+                .ledger
+                .on_action(&state.protocol, state.in_core, &action);
             self.wait = self.perform(cx, state, action)?;
         }
         self.poll_checks(cx, state);
@@ -252,10 +241,9 @@ impl FlowDriver {
         let mut time = cx.env.now;
         if time < cx.full_queue_until {
             time = cx.set_timer(state, cx.full_queue_until);
-        } else if cx.has_memory_pressure && cx.env.disk.chance_percent(30) {
-            time = cx.set_timer(state, cx.after(SUBMIT_DELAY));
         }
-        Some(Wait::Submit(requests, time))
+        let submission = Submission::new(requests, LargeRequestReservation::default());
+        Some(Wait::Submit(submission, time))
     }
 
     /// Returns whether the last action has finished.
@@ -283,10 +271,17 @@ impl FlowDriver {
                 self.send_while_waiting(cx, state)?;
                 false
             }
-            Some(Wait::Submit(requests, _)) => {
-                let (client, requests) = (state.client, std::mem::take(requests));
-                cx.inputs.push(CoreInput::Requests { client, requests });
-                true
+            Some(Wait::Submit(submission, _)) => {
+                submit_parts(cx, state, submission);
+                if submission.is_complete() {
+                    return Ok(true);
+                }
+                self.flow.on_intake_wait(state, submission);
+                state
+                    .ledger
+                    .on_wait(&state.protocol, submission.memory_bytes());
+                self.send_while_waiting(cx, state)?;
+                false
             }
             Some(Wait::Turn(time)) => *time <= cx.env.now,
             Some(Wait::Confirmation) => {
@@ -376,6 +371,28 @@ impl FlowDriver {
             cx.env.sessions.on_request(cx.env.now, self.session);
         }
         self.flow.on_reads_served(state, reason);
+    }
+}
+
+/// Queues the parts of `submission` that need not wait any longer.
+fn submit_parts(cx: &mut TaskContext<'_>, state: &SharedState, submission: &mut Submission) {
+    while !submission.is_complete() {
+        let bytes = submission.packet_bytes();
+        let admitted = submission.try_admit_all(cx.intake);
+        let admitted = admitted.or_else(|| submission.poll_part(cx.intake, &state.waker()));
+        let Some(admitted) = admitted else {
+            cx.turn_check
+                .on_wait(state.client, bytes, cx.connection_count);
+            return cx.count(CodePath::IntakeWait);
+        };
+        cx.turn_check.end_wait(state.client);
+        if let Some(violation) = cx.turn_check.on_admitted(bytes, &admitted.requests) {
+            checks::report(cx, state, &violation);
+        }
+        if !submission.is_complete() {
+            cx.count(CodePath::IntakeShare);
+        }
+        cx.messages.push_back((state.client, Some(admitted)));
     }
 }
 

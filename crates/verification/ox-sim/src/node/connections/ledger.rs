@@ -9,7 +9,7 @@ pub(super) struct Ledger {
     pub(super) deferred_bytes: usize,
     /// The most that the requests have taken since their charge was last brought up to date.
     peak_request_bytes: usize,
-    /// Whether the connection sleeps at the end of a round, so that its charges are up to date.
+    /// Whether the connection is in a long wait, so that its charges are up to date.
     is_settled: bool,
     /// Whether the core has had requests since the connection last slept without any.
     pub(super) may_have_window: bool,
@@ -46,22 +46,29 @@ impl Ledger {
         &mut self,
         protocol: &ConnectionState,
         in_core: usize,
-        is_paused: bool,
         action: &ConnectionAction,
     ) {
         self.on_decoded(protocol);
         self.is_settled = false;
         match *action {
-            ConnectionAction::AwaitActivity { .. } if !is_paused => {
-                self.is_settled = true;
-                self.peak_request_bytes = self.request_bytes(protocol);
+            ConnectionAction::AwaitActivity { .. } => {
+                self.on_wait(protocol, 0);
                 self.may_have_window = in_core > 0;
+            }
+            ConnectionAction::AwaitConfirmation | ConnectionAction::AwaitRateLimit => {
+                self.on_wait(protocol, 0)
             }
             ConnectionAction::Submit(_) | ConnectionAction::EstimateAndSubmit => {
                 self.may_have_window = true;
             }
             _ => {}
         }
+    }
+
+    /// Records a wait for which the charge must be exact, with `submitted_bytes` outside the queue.
+    pub(super) fn on_wait(&mut self, protocol: &ConnectionState, submitted_bytes: usize) {
+        self.is_settled = true;
+        self.peak_request_bytes = self.request_bytes(protocol) + submitted_bytes;
     }
 
     /// Records that the connection has given up its flow, and with it most of its charges.

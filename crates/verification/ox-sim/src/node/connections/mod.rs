@@ -11,16 +11,18 @@ mod socket;
 mod state;
 mod stepped_read;
 mod task;
+mod turn_check;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, ClientMemory, ConnectionDriver as _, ConnectionState,
-    CoreInput, CoreSettings, Database, EventCache, FlowLimits, Outbox, OutputRoom, PacketLimits,
-    PauseReason, Splice,
+    AdmissionLimits, AdmittedRequests, AuthSettings, ClickHouseExtensions, ClientMemory,
+    ConnectionDriver as _, ConnectionState, CoreInput, CoreSettings, Database, EventCache,
+    FlowLimits, Intake, Outbox, OutputRoom, PacketLimits, PauseReason, Splice,
 };
 use ox_session::ClientId;
 use slab::Slab;
@@ -30,15 +32,28 @@ use self::socket::SimSocket;
 use self::state::{Conditions, SharedState};
 use self::stepped_read::SteppedRead;
 use self::task::{Task, TaskContext};
+use self::turn_check::TurnCheck;
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::net::{ConnId, TcpSegment};
 use crate::paths::CodePath;
-use crate::preset::LOW_FLOW_LIMITS;
+use crate::plan::EnsembleSetup;
+use crate::preset::{LOW_ADMISSION_LIMITS, LOW_FLOW_LIMITS};
 use crate::queue::ProcessId;
 
 /// Maximum frame length in bytes.
 pub(crate) const MAX_FRAME_BYTES: usize = 0xfffff;
+
+/// A connection's requests on their way to the core, or `None` for a disconnection that must follow them.
+type Message = (ClientId, Option<AdmittedRequests>);
+
+pub(super) fn admission_limits(setup: &EnsembleSetup) -> AdmissionLimits {
+    if setup.low_admission_limits {
+        return LOW_ADMISSION_LIMITS;
+    }
+    let sync_limit = Duration::from_millis((setup.tick_ms * setup.sync_limit).unsigned_abs());
+    AdmissionLimits::new(1000, u64::MAX, Some(sync_limit))
+}
 
 struct ClientConnection {
     state: SharedState,
@@ -68,6 +83,9 @@ pub(crate) struct ClientConnections {
     clickhouse: Option<ClickHouseExtensions>,
     limits: &'static FlowLimits,
     memory: SimMemory,
+    intake: Arc<Intake>,
+    turn_check: TurnCheck,
+    pub(super) messages: VecDeque<Message>,
     process: ProcessId,
     clock: SimClock,
     /// The time until which the memory for clients is exhausted.
@@ -100,6 +118,9 @@ impl ClientConnections {
             clickhouse: settings.clickhouse.clone(),
             limits,
             memory: SimMemory::new(limits, env.setup.account_limits),
+            intake: Intake::new(admission_limits(&env.setup)),
+            turn_check: TurnCheck::new(admission_limits(&env.setup)),
+            messages: VecDeque::new(),
             process,
             clock,
             no_memory_until: 0,
@@ -270,11 +291,17 @@ impl ClientConnections {
                 auth: &self.auth,
                 limits: self.limits,
                 memory: &self.memory.accounts,
-                has_memory_pressure: self.memory.pressure.is_some(),
+                intake: &self.intake,
+                turn_check: &mut self.turn_check,
+                messages: &mut self.messages,
+                connection_count: self.by_conn.len(),
                 full_queue_until: self.full_queue_until,
                 is_core_busy,
             };
             let result = task.poll(&mut cx, state);
+            if result.is_err() || state.is_closing {
+                cx.turn_check.end_wait(client);
+            }
             state.socket.report_unread_bytes(cx.env);
             if std::mem::take(&mut state.is_renewed)
                 && let Some(session) = state.session
@@ -304,6 +331,10 @@ impl ClientConnections {
             self.release_client_id(client);
             return None;
         }
+        if self.messages.iter().any(|(sender, _)| *sender == client) {
+            self.messages.push_back((client, None));
+            return None;
+        }
         Some(CoreInput::Disconnected { client })
     }
 
@@ -323,6 +354,10 @@ impl ClientConnections {
 
     pub(crate) fn output_room(&self) -> OutputRoom {
         self.memory.accounts.output_room()
+    }
+
+    pub(crate) fn intake(&self) -> Arc<Intake> {
+        Arc::clone(&self.intake)
     }
 
     pub(crate) fn accounts(&self) -> Arc<ClientMemory> {

@@ -1,17 +1,19 @@
 //! The life of a connection: its handshake, its session and its last output.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ox_replica::{
-    AuthSettings, ClientMemory, ConnectionDriver as _, CoreInput, Database, FlowLimits, Outbox,
-    Splice,
+    AuthSettings, ClientMemory, ConnectionDriver as _, CoreInput, Database, FlowLimits, Intake,
+    Outbox, Splice,
 };
 
-use super::checks;
 use super::driver::FlowDriver;
 use super::socket::Disconnect;
 use super::state::SharedState;
+use super::turn_check::TurnCheck;
+use super::{Message, checks};
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::paths::CodePath;
@@ -27,8 +29,10 @@ pub(super) struct TaskContext<'a> {
     pub(super) auth: &'a AuthSettings,
     pub(super) limits: &'a FlowLimits,
     pub(super) memory: &'a Arc<ClientMemory>,
-    /// Whether a fault has filled the output account.
-    pub(super) has_memory_pressure: bool,
+    pub(super) intake: &'a Arc<Intake>,
+    pub(super) turn_check: &'a mut TurnCheck,
+    pub(super) messages: &'a mut VecDeque<Message>,
+    pub(super) connection_count: usize,
     /// Whether the core is in a turn or waits for one, so that no large read can begin.
     pub(super) is_core_busy: bool,
     pub(super) has_rate_limit: bool,
@@ -141,7 +145,7 @@ impl Task {
                     let Some(session) = state.session else {
                         return buffer_early_input(state);
                     };
-                    *self = Self::Serving(Box::new(FlowDriver::new(cx, state, session)?));
+                    *self = Self::Serving(Box::new(FlowDriver::new(cx, state, session)));
                 }
                 Self::Serving(driver) => {
                     driver.run(cx, state)?;
