@@ -39,6 +39,7 @@ pub(crate) const LOW_ADMISSION_LIMITS: AdmissionLimits = AdmissionLimits {
     max_window_bytes: 700,
     horizon_ms: 50,
     intake_bytes: 128,
+    min_request_bytes: 24,
     small_submission_bytes: 32,
     messages_per_turn: 2,
 };

@@ -35,6 +35,9 @@ pub struct AdmissionLimits {
     /// The size of the requests between the connections and the disk. They take a small multiple of it,
     /// because each is held decoded, encoded, and in the log's batch.
     pub intake_bytes: usize,
+    /// The least room that a request takes in the intake. Below that size, its cost does not shrink, so a full
+    /// intake would take a busy server several seconds.
+    pub min_request_bytes: usize,
     /// The size up to which a submission passes the larger ones that wait for the intake.
     pub small_submission_bytes: usize,
     /// The number of messages that a turn usually takes. Reads are blocked during a turn.
@@ -65,9 +68,16 @@ impl AdmissionLimits {
             max_window_bytes: share.min(MAX_WINDOW_BYTES),
             horizon_ms,
             intake_bytes: 2 << 20,
+            min_request_bytes: 128,
             small_submission_bytes: 16 << 10,
             messages_per_turn: 64,
         }
+    }
+
+    /// Returns the room that a request of `size` bytes takes in the intake.
+    #[inline]
+    pub(super) fn room_for_request(&self, size: usize) -> usize {
+        size.max(self.min_request_bytes)
     }
 
     /// Returns the size of the writes in flight below which logged requests do not count against the intake,

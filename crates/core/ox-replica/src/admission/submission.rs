@@ -14,6 +14,7 @@ use crate::protocol::request::ClientRequest;
 #[derive(Debug)]
 pub struct Submission {
     requests: VecDeque<ClientRequest>,
+    /// The room that they need in the intake.
     bytes: usize,
     /// The last part takes this along.
     large: LargeRequestReservation,
@@ -33,9 +34,14 @@ pub struct AdmittedRequests {
 impl Submission {
     /// Begins to submit `requests`, which hold the reservation `large`.
     #[inline]
-    pub fn new(requests: Vec<ClientRequest>, large: LargeRequestReservation) -> Self {
+    pub fn new(
+        requests: Vec<ClientRequest>,
+        large: LargeRequestReservation,
+        intake: &Intake,
+    ) -> Self {
+        let sizes = requests.iter().map(|request| request.size);
         Self {
-            bytes: requests.iter().map(|request| request.size).sum(),
+            bytes: sizes.map(|size| intake.limits.room_for_request(size)).sum(),
             requests: requests.into(),
             large,
             place: None,
@@ -48,14 +54,15 @@ impl Submission {
         self.requests.is_empty()
     }
 
-    /// Returns the size of the remaining requests' packets.
-    pub fn packet_bytes(&self) -> usize {
+    /// Returns the room that the remaining requests need in the intake.
+    pub fn intake_bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the memory that the remaining requests take.
     pub fn memory_bytes(&self) -> usize {
-        self.bytes + self.requests.len() * size_of::<ClientRequest>()
+        let packets: usize = self.requests.iter().map(|request| request.size).sum();
+        packets + self.requests.len() * size_of::<ClientRequest>()
     }
 
     /// Admits all remaining requests, unless that takes a wait.
@@ -76,7 +83,7 @@ impl Submission {
     pub fn poll_part(&mut self, intake: &Arc<Intake>, waker: &Waker) -> Option<AdmittedRequests> {
         let first = self.requests.front().expect("a request remains");
         let demand = Demand {
-            first_bytes: first.size,
+            first_bytes: intake.limits.room_for_request(first.size),
             total_bytes: self.bytes,
         };
         let place = self.place.get_or_insert_with(|| intake.join(demand, waker));
@@ -84,9 +91,10 @@ impl Submission {
         let permit = place.take_share(|share| {
             let mut bytes = 0;
             while let Some(next) = self.requests.get(count)
-                && bytes + next.size <= share
+                && let room = intake.limits.room_for_request(next.size)
+                && bytes + room <= share
             {
-                bytes += next.size;
+                bytes += room;
                 count += 1;
             }
             self.bytes -= bytes;

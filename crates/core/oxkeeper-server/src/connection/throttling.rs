@@ -112,9 +112,9 @@ impl ClientConnection {
             }
             self.client.on_requests_submitted(requests.len());
             let large = self.reserve_large_requests(&requests)?;
-            let mut submission = Submission::new(requests, large);
+            let intake = &context.throttles.intake;
+            let mut submission = Submission::new(requests, large, intake);
             while !submission.is_complete() {
-                let intake = &context.throttles.intake;
                 let admitted = if let Some(admitted) = submission.try_admit_all(intake) {
                     admitted
                 } else {

@@ -271,9 +271,10 @@ impl LocalSession {
             throttle.take_slots(slot, 0);
         }
         self.client.on_requests_submitted(requests.len());
-        let mut submission = Submission::new(requests, LargeRequestReservation::default());
+        let intake = &context.throttles.intake;
+        let mut submission = Submission::new(requests, LargeRequestReservation::default(), intake);
         while !submission.is_complete() {
-            let admitted = wait_for_part(&mut submission, &context.throttles.intake).await;
+            let admitted = wait_for_part(&mut submission, intake).await;
             let client = self.client.id;
             self.send(CoreMessage::Requests { client, admitted })
                 .await?;

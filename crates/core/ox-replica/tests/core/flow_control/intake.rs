@@ -21,7 +21,11 @@ fn submission(count: i32, bytes: usize) -> Submission {
         size: bytes,
         ..request.clone()
     });
-    Submission::new(requests.collect(), LargeRequestReservation::default())
+    Submission::new(
+        requests.collect(),
+        LargeRequestReservation::default(),
+        &intake(),
+    )
 }
 
 fn poll(submission: &mut Submission, intake: &Arc<Intake>) -> Option<AdmittedRequests> {
@@ -35,6 +39,7 @@ fn every_connection_has_a_part_in_each_commit() {
     let mut in_flight = Vec::from_iter(poll(&mut submission(1, 2 << 20), &intake));
     let mut waiting = Vec::from_iter((0..200).map(|_| submission(1000, 60)));
     assert!(waiting.iter_mut().all(|next| poll(next, &intake).is_none()));
+    // The intake holds 16,384 such requests.
     for commit in 0..3 {
         in_flight.clear();
         for next in &mut waiting {
@@ -43,7 +48,7 @@ fn every_connection_has_a_part_in_each_commit() {
         let parts = in_flight
             .iter()
             .map(|part| (part.requests[0].xid, part.requests.len()));
-        assert_eq!(Vec::from_iter(parts), [(Xid(commit * 174), 174); 200]);
+        assert_eq!(Vec::from_iter(parts), [(Xid(commit * 81), 81); 200]);
         assert!(waiting.iter_mut().all(|next| poll(next, &intake).is_none()));
     }
 }

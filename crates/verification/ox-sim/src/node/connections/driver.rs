@@ -242,7 +242,7 @@ impl FlowDriver {
         if time < cx.full_queue_until {
             time = cx.set_timer(state, cx.full_queue_until);
         }
-        let submission = Submission::new(requests, LargeRequestReservation::default());
+        let submission = Submission::new(requests, LargeRequestReservation::default(), cx.intake);
         Some(Wait::Submit(submission, time))
     }
 
@@ -377,7 +377,7 @@ impl FlowDriver {
 /// Queues the parts of `submission` that need not wait any longer.
 fn submit_parts(cx: &mut TaskContext<'_>, state: &SharedState, submission: &mut Submission) {
     while !submission.is_complete() {
-        let bytes = submission.packet_bytes();
+        let bytes = submission.intake_bytes();
         let admitted = submission.try_admit_all(cx.intake);
         let admitted = admitted.or_else(|| submission.poll_part(cx.intake, &state.waker()));
         let Some(admitted) = admitted else {
