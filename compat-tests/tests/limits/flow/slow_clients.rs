@@ -23,7 +23,7 @@ const SHORT_SESSION_MS: i32 = 4000;
 const SHORT_SESSION: Duration = Duration::from_millis(SHORT_SESSION_MS as u64);
 
 /// Like kazoo, the client reads nothing until its request has left. The responses and the requests
-/// each exceed the socket buffers. Needs a gigabyte of available memory.
+/// each exceed the socket buffers. Needs 2 GiB of available memory.
 pub(super) fn client_may_send_without_reading() -> Result<(), SkipReason> {
     const COUNT: usize = 100;
     let fixture = Standalone::start()?;

@@ -114,7 +114,8 @@ impl ConnectionMemory {
     pub(crate) fn max_deferred_bytes(&self, max_packet: usize) -> usize {
         let packets = max_packet.saturating_mul(MIN_PACKETS);
         let bytes = self.shared.limits.deferred_bytes.max(packets);
-        bytes.min(self.shared.output.limit())
+        let share = DEFERRED_PER_CONNECTION.of(self.shared.deferred.limit());
+        bytes.min(self.shared.output.limit()).max(share)
     }
 
     #[inline]

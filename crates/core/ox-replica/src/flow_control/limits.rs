@@ -160,7 +160,7 @@ pub struct FlowLimits {
     /// The number of bytes that may be received in a turn, or while the connection is paused.
     pub input_bytes: usize,
     /// The number of bytes that may be received behind a full window, unless four packets are larger or the
-    /// output's limit is smaller.
+    /// output's limit is smaller. Half of the deferred account may always be received.
     pub deferred_bytes: usize,
     /// The size up to which a response waits neither for memory nor for a transfer turn. Nor does a request,
     /// once all of it has arrived.

@@ -19,20 +19,20 @@ fn send_without_reading(client: &mut Client, database: &Database, limit: usize) 
 }
 
 #[test]
-fn lone_client_defers_64_mib_on_a_small_or_large_server() {
+fn lone_client_defers_64_mib_or_half_of_a_larger_account() {
     let database = database();
-    for mib in [256, 16_384] {
+    for (mib, writes) in [(256, 67), (2048, 134)] {
         let memory = memory_of_server(mib);
         let mut client = Client::new(&memory);
-        assert_eq!(send_without_reading(&mut client, &database, 200), 67);
+        assert_eq!(send_without_reading(&mut client, &database, 200), writes);
         assert_eq!(
             (memory.usage().deferred / MB, client.driver.in_flight),
-            (67, 0)
+            (writes, 0)
         );
 
         client.driver.socket_room = usize::MAX;
         assert_eq!(client.send(&database, &[]), Wait::Input);
-        assert_eq!(client.driver.in_flight, 68);
+        assert_eq!(client.driver.in_flight, writes + 1);
         assert_eq!(memory.usage(), AccountUsage::default());
     }
 }
