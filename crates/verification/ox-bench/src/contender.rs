@@ -1,11 +1,14 @@
 //! A running cluster with its clients, on which rows are measured.
 
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::path::Path;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Topology};
 use crate::curator::CuratorLocks;
+use crate::java_client::{JavaClient, JavaLoad, JavaSession};
 use crate::load::{self, LoadResult};
 use crate::pool::ConnectionPool;
 use crate::readers::{Readers, Scenario};
@@ -24,6 +27,8 @@ pub(crate) struct Contender {
     pub(crate) spec: ServerSpec,
     // Declared before the cluster, so that the clients stop first.
     curator: Option<CuratorLocks>,
+    /// The client for the rows that need it, which all contenders share.
+    pub(crate) java_client: Option<Rc<RefCell<JavaClient>>>,
     pool: Option<ConnectionPool>,
     readers: Option<Readers>,
     pub(crate) cluster: Cluster,
@@ -40,6 +45,7 @@ impl Contender {
         Ok(Self {
             spec: spec.clone(),
             curator: None,
+            java_client: None,
             pool: None,
             readers: None,
             znodes: WorkloadZnodes::create_initial_znodes(&cluster.endpoints)?,
@@ -83,6 +89,8 @@ impl Contender {
             Workload::Locks => plan.measure * 3,
             // Handshakes are so slow that their code is compiled late.
             Workload::Handshakes if is_jvm => plan.warm_up * 3,
+            // The client's code is compiled in this round.
+            _ if self.java_client.is_some() => plan.measure * 2,
             _ => plan.measure / 4,
         };
         self.run_round(plan, row, first_round)?;
@@ -220,7 +228,34 @@ impl Contender {
         for index in 0..connections {
             pool.connection(index).allows_missing_znodes = workload == Workload::Clickhouse;
         }
+        let java_session = |load| {
+            let client = self
+                .java_client
+                .as_ref()
+                .expect("the section has started it");
+            let session = JavaSession {
+                server: cluster.endpoints.addresses[0],
+                load,
+                in_flight: concurrency.outstanding,
+            };
+            client.borrow_mut().prepare(session)?;
+            wait_for_background_work(cluster)?;
+            Ok::<_, Error>((client.borrow_mut(), session))
+        };
         match workload.load_pattern() {
+            LoadPattern::Java(load) => {
+                let (mut client, session) = java_session(load)?;
+                sample(cluster, || client.run(session, duration))
+            }
+            LoadPattern::BesideJava(rate) => {
+                let (mut client, session) = java_session(JavaLoad::Mix { read_percent: 95 })?;
+                let requests = self.znodes.request_generator(Workload::Get, connections);
+                sample(cluster, || {
+                    client.begin_round(session, duration)?;
+                    let result = load::run_fixed_rate(pool, rate, |due| duration <= due, requests);
+                    client.finish_round().and(result)
+                })
+            }
             LoadPattern::ClosedLoop => {
                 let mut run = |workload| {
                     let requests = self.znodes.request_generator(workload, connections);

@@ -23,6 +23,14 @@ impl Concurrency {
         outstanding: 16,
     };
 
+    /// Returns one connection with `outstanding` requests in flight.
+    pub(crate) const fn one_session(outstanding: usize) -> Self {
+        Self {
+            connections: 1,
+            outstanding,
+        }
+    }
+
     /// Returns `connections` connections with one request in flight on each.
     pub(crate) const fn unpipelined(connections: usize) -> Self {
         Self {

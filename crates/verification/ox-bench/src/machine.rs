@@ -37,7 +37,7 @@ fn read(path: &str) -> String {
 }
 
 /// Returns the value from the first `name : value` line of a file.
-fn read_proc_field(path: &str, name: &str) -> String {
+pub(crate) fn read_proc_field(path: &str, name: &str) -> String {
     read(path)
         .lines()
         .filter_map(|line| line.split_once(':'))

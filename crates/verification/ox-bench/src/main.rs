@@ -21,6 +21,8 @@ mod idle;
 mod idle_cpu;
 mod instructions;
 mod interrupt;
+mod java_client;
+mod java_program;
 mod large_tree;
 mod load;
 mod machine;
@@ -147,6 +149,7 @@ pub(crate) struct BenchmarkPlan {
     pub(crate) warm_up: Duration,
     pub(crate) is_quick: bool,
     pub(crate) data_dir: PathBuf,
+    pub(crate) zookeeper_jars: PathBuf,
     pub(crate) curator_jars: PathBuf,
 }
 
@@ -263,6 +266,7 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
         warm_up: arguments.warm_up,
         is_quick: arguments.quick,
         data_dir,
+        zookeeper_jars: arguments.jars,
         curator_jars: arguments.curator_jars,
     };
     if plan.is_quick {

@@ -1,11 +1,14 @@
 //! Runs the selected benchmarks, and keeps servers running between tables of the same topology.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Instant;
 
 use clap::ValueEnum;
 
 use crate::cluster::Topology;
 use crate::contender::Contender;
+use crate::java_client::{self, JavaClient};
 use crate::report::{BenchmarkReport, print_line};
 use crate::results::RowResults;
 use crate::sections::{self, Table};
@@ -19,6 +22,8 @@ use crate::{
 /// The benchmarks that can be selected with `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Benchmark {
+    /// Apache's Java client, on another core than the server.
+    JavaClient,
     /// 100, 1,000 and 10,000 connections with one request each.
     Clients,
     /// Both `light-standalone` and `light-ensemble`.
@@ -75,6 +80,7 @@ pub(crate) enum Benchmark {
 
 impl Benchmark {
     pub(crate) const DEFAULT: &[Self] = &[
+        Self::JavaClient,
         Self::Clients,
         Self::LightStandalone,
         Self::Applications,
@@ -159,6 +165,7 @@ impl Runner {
             Benchmark::HerdTls => vec![sections::herd(&self.plan, Topology::StandaloneTls)],
             Benchmark::HerdEnsemble => vec![sections::herd(&self.plan, Topology::Ensemble)],
             Benchmark::Caches => vec![sections::caches(&self.plan)],
+            Benchmark::JavaClient => return self.run_java_client(),
             Benchmark::Light => {
                 self.run_light(Topology::Standalone)?;
                 return self.run_light(Topology::Ensemble);
@@ -192,6 +199,35 @@ impl Runner {
         tables
             .into_iter()
             .try_for_each(|table| self.compare(table).map(drop))
+    }
+
+    fn run_java_client(&mut self) -> Result<(), Error> {
+        self.running = None;
+        let mut table = sections::java_client();
+        table.rows.retain(|&row| self.select(row));
+        if table.rows.is_empty() {
+            return Ok(());
+        }
+        let client =
+            JavaClient::start(&self.plan).map_err(Error::io("starting the Java client"))?;
+        let Some(client) = client else {
+            self.report.record_skipped(&table.title, "needs two cores");
+            return Ok(());
+        };
+        let specs = Vec::from_iter(self.specs.iter().map(|spec| client.on_other_core(spec)));
+        let client = Rc::new(RefCell::new(client));
+        let mut contenders = Vec::new();
+        for spec in &specs {
+            let mut contender = Contender::start(spec, table.topology, &self.plan.data_dir)?;
+            contender.java_client = Some(Rc::clone(&client));
+            contenders.push(contender);
+        }
+        let rows = table.rows.clone();
+        self.running = Some((table.topology, contenders));
+        self.compare(table)?;
+        self.running = None;
+        let client = &mut client.borrow_mut();
+        java_client::check_holds(client, &specs[0], &rows, &self.plan, &mut self.report)
     }
 
     fn run_light(&mut self, topology: Topology) -> Result<(), Error> {

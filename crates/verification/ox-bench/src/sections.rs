@@ -71,6 +71,29 @@ fn table(title: &str, chart: &'static str, topology: Topology, rows: Vec<Row>) -
     }
 }
 
+pub(crate) fn java_client() -> Table {
+    let streams = [JavaInserts, JavaHalfReads, JavaMostlyReads, JavaReads].map(Row::from);
+    let pipelines = [1, 10, 64, 256].map(|outstanding| Row {
+        concurrency: Concurrency::one_session(outstanding),
+        ..JavaReads.into()
+    });
+    let others = [
+        JavaThreads,
+        JavaPausingThreads,
+        JavaDistantThreads,
+        JavaPaced,
+        BesideJava,
+    ]
+    .map(Row::from);
+    let rows = [&streams[..], &pipelines, &others].concat();
+    table(
+        "Apache's Java client",
+        "java-client",
+        Topology::Standalone,
+        rows,
+    )
+}
+
 pub(crate) fn clients() -> Table {
     let rows = unpipelined_rows(
         &CONNECTION_COUNTS,

@@ -2,6 +2,7 @@
 
 use ox_proto::OpCode;
 
+use crate::java_client::{JavaLoad, STREAM_IN_FLIGHT};
 use crate::load::{self, Concurrency};
 use crate::pool::{ConnectionPool, Endpoints};
 use crate::readers::{CacheRecipe, Scenario, Target};
@@ -125,6 +126,21 @@ pub(crate) enum Workload {
     CuratorCache,
     /// Clients load 10,000 znodes, and set two watches on each.
     TreeCache,
+    /// Apache's Java client streams inserts: a failed setData, and then a create.
+    JavaInserts,
+    JavaHalfReads,
+    JavaMostlyReads,
+    JavaReads,
+    /// 16 threads share a session of that client.
+    JavaThreads,
+    /// 100 such threads pause for 10 ms before each read.
+    JavaPausingThreads,
+    /// 32 such threads pause for 2 ms, as if the server were that far away.
+    JavaDistantThreads,
+    /// It sends 10,000 asynchronous reads per second.
+    JavaPaced,
+    /// Another client reads 1,000 times per second, while the Java client streams.
+    BesideJava,
 }
 
 /// The client behavior that generates the load for a workload.
@@ -139,6 +155,9 @@ pub(crate) enum LoadPattern {
     FanOut,
     ReconnectStorm,
     CuratorLocks,
+    Java(JavaLoad),
+    /// The given number of requests is sent per second, while the Java client streams.
+    BesideJava(u32),
 }
 
 impl Workload {
@@ -184,6 +203,15 @@ impl Workload {
             Self::Deployment => "rolling deployment",
             Self::CuratorCache => "CuratorCache",
             Self::TreeCache => "TreeCache",
+            Self::JavaInserts => "inserts",
+            Self::JavaHalfReads => "50% reads",
+            Self::JavaMostlyReads => "95% reads",
+            Self::JavaReads => "reads",
+            Self::JavaThreads => "16 threads",
+            Self::JavaPausingThreads => "100 threads with pauses of 10 ms",
+            Self::JavaDistantThreads => "32 threads at 2 ms",
+            Self::JavaPaced => "reads at 10,000/s",
+            Self::BesideJava => "get at 1,000/s beside 95% reads",
         }
     }
 
@@ -220,6 +248,15 @@ impl Workload {
             Self::FanOut | Self::WideFanOut => LoadPattern::FanOut,
             Self::Storm => LoadPattern::ReconnectStorm,
             Self::Locks => LoadPattern::CuratorLocks,
+            Self::JavaInserts => LoadPattern::Java(JavaLoad::Inserts),
+            Self::JavaHalfReads => LoadPattern::Java(JavaLoad::Mix { read_percent: 50 }),
+            Self::JavaMostlyReads => LoadPattern::Java(JavaLoad::Mix { read_percent: 95 }),
+            Self::JavaReads => LoadPattern::Java(JavaLoad::Mix { read_percent: 100 }),
+            Self::JavaThreads => LoadPattern::Java(JavaLoad::Threads { pause_ms: 0 }),
+            Self::JavaPausingThreads => LoadPattern::Java(JavaLoad::Threads { pause_ms: 10 }),
+            Self::JavaDistantThreads => LoadPattern::Java(JavaLoad::Threads { pause_ms: 2 }),
+            Self::JavaPaced => LoadPattern::Java(JavaLoad::Paced { per_second: 10_000 }),
+            Self::BesideJava => LoadPattern::BesideJava(1_000),
             _ => LoadPattern::ClosedLoop,
         }
     }
@@ -234,6 +271,15 @@ impl Workload {
             Self::LowRate | Self::HighRate => Concurrency::unpipelined(1000),
             Self::WideFanOut => Concurrency::unpipelined(5000),
             Self::Storm => Concurrency::unpipelined(10_000),
+            Self::JavaThreads => Concurrency::one_session(16),
+            Self::JavaPausingThreads => Concurrency::one_session(100),
+            Self::JavaDistantThreads => Concurrency::one_session(32),
+            Self::JavaInserts
+            | Self::JavaHalfReads
+            | Self::JavaMostlyReads
+            | Self::JavaReads
+            | Self::JavaPaced
+            | Self::BesideJava => Concurrency::one_session(STREAM_IN_FLIGHT),
             _ => Concurrency::PIPELINED,
         }
     }
