@@ -90,13 +90,15 @@ impl RequestSampler {
 }
 
 impl HotPaths {
-    /// Records a sampled request.
+    /// Records a sampled request, unless that would wait for another thread.
     fn record_request(&self, path: Option<&str>) {
         self.record_request_at(path, Instant::now());
     }
 
     fn record_request_at(&self, path: Option<&str>, now: Instant) {
-        let mut sketch = self.0.lock();
+        let Some(mut sketch) = self.0.try_lock() else {
+            return;
+        };
         sketch.decay_counts(now);
         sketch.total += 1;
         let Some(path) = path.filter(|path| path.len() <= MAX_PATH_LEN) else {

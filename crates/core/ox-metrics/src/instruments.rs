@@ -97,12 +97,17 @@ impl Summary {
         }
         self.count.fetch_add(times, Relaxed);
         self.sum.fetch_add(value.saturating_mul(times), Relaxed);
-        // The extremes rarely change, so load first to avoid cache line contention.
-        if value < self.min.load(Relaxed) {
-            self.min.fetch_min(value, Relaxed);
+        self.record_extremes(value, value);
+    }
+
+    /// The extremes rarely change, so loading them first avoids contention for their cache line.
+    #[inline]
+    fn record_extremes(&self, min: u64, max: u64) {
+        if min < self.min.load(Relaxed) {
+            self.min.fetch_min(min, Relaxed);
         }
-        if self.max.load(Relaxed) < value {
-            self.max.fetch_max(value, Relaxed);
+        if max > self.max.load(Relaxed) {
+            self.max.fetch_max(max, Relaxed);
         }
     }
 
@@ -114,8 +119,7 @@ impl Summary {
         }
         self.count.fetch_add(count, Relaxed);
         self.sum.fetch_add(sum.saturating_mul(1000), Relaxed);
-        self.min.fetch_min(min.saturating_mul(1000), Relaxed);
-        self.max.fetch_max(max.saturating_mul(1000), Relaxed);
+        self.record_extremes(min.saturating_mul(1000), max.saturating_mul(1000));
     }
 
     /// Returns the number of recorded values.
@@ -188,13 +192,19 @@ impl Default for BufferSizeStats {
 }
 
 impl BufferSizeStats {
-    /// Records a size in bytes.
+    /// Records a size in bytes. Writes only the values that change, because all threads share them.
     #[inline]
     pub fn record(&self, size: usize) {
         let size = i64::try_from(size).unwrap_or(i64::MAX);
-        self.last.store(size, Relaxed);
-        self.min.fetch_min(size, Relaxed);
-        self.max.fetch_max(size, Relaxed);
+        if size != self.last.load(Relaxed) {
+            self.last.store(size, Relaxed);
+        }
+        if size < self.min.load(Relaxed) {
+            self.min.fetch_min(size, Relaxed);
+        }
+        if size > self.max.load(Relaxed) {
+            self.max.fetch_max(size, Relaxed);
+        }
     }
 
     /// Returns the most recent size.

@@ -3,10 +3,11 @@
 //! Source: `QuotaMetricsUtils`; operations.md 5.2.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ox_replica::{NamespaceCounts, NamespaceTraffic};
 use ox_tree::{DataTree, SubtreeQuota};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The maximum number of namespaces (top-level znodes) for which quota metrics are reported. If
 /// there are more, those with the most data are reported.
@@ -15,44 +16,95 @@ const MAX_NAMESPACES: usize = 100;
 /// The maximum number of namespaces whose reads and writes are counted.
 const MAX_TRAFFIC_NAMESPACES: usize = 256;
 
+/// The number of threads that can count without contention.
+const SHARDS: usize = 16;
+
+type CountsByName = BTreeMap<String, NamespaceCounts>;
+
 /// The reads and writes of the first namespaces that were used.
+///
+/// Each thread counts in its own shard. Invariant: all shards have the same namespaces.
 #[derive(Debug, Default)]
-pub struct NamespaceTable(Mutex<BTreeMap<String, NamespaceCounts>>);
+pub struct NamespaceTable([Shard; SHARDS]);
+
+/// The alignment keeps each lock in its own cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Shard(Mutex<CountsByName>);
 
 impl NamespaceTable {
     /// Moves the counts of `traffic` into the table.
     pub fn add(&self, traffic: &mut NamespaceTraffic) {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS;
+        }
         if traffic.is_empty() {
             return;
         }
-        let mut table = self.0.lock();
+        let mut shard = self.0[SHARD.with(usize::clone)].0.lock();
         traffic.drain(|name, counts| {
-            if let Some(total) = table.get_mut(name) {
-                total.reads += counts.reads;
-                total.read_bytes += counts.read_bytes;
-                total.writes += counts.writes;
-                total.write_bytes += counts.write_bytes;
-                total.quota_errors += counts.quota_errors;
-            } else if table.len() < MAX_TRAFFIC_NAMESPACES {
-                table.insert(name.to_owned(), counts);
+            if let Some(total) = shard.get_mut(name) {
+                add_counts(total, counts);
+            } else if shard.len() < MAX_TRAFFIC_NAMESPACES {
+                MutexGuard::unlocked(&mut shard, || self.add_namespace(name, counts));
             }
         });
     }
 
+    /// Adds a namespace to all shards if there is room. Another thread may have added it meanwhile.
+    #[cold]
+    fn add_namespace(&self, name: &str, mut counts: NamespaceCounts) {
+        for mut shard in self.lock_all() {
+            if shard.len() < MAX_TRAFFIC_NAMESPACES || shard.contains_key(name) {
+                let total = shard.entry(name.to_owned()).or_default();
+                add_counts(total, std::mem::take(&mut counts));
+            }
+        }
+    }
+
     /// Removes the namespaces that no longer exist, to make room for new ones.
     pub fn remove_deleted(&self, tree: &DataTree) {
-        let mut table = self.0.lock();
-        table.retain(|name, _| tree.get_node(&format!("/{name}")).is_some());
+        let mut names: Vec<_> = self.0[0].0.lock().keys().cloned().collect();
+        names.retain(|name| tree.get_node(&format!("/{name}")).is_none());
+        if names.is_empty() {
+            return;
+        }
+        for mut shard in self.lock_all() {
+            for name in &names {
+                shard.remove(name);
+            }
+        }
     }
 
     /// Returns the counts by namespace. The caller must omit the names that ACLs hide.
     pub fn snapshot(&self) -> BTreeMap<String, NamespaceCounts> {
-        self.0.lock().clone()
+        let mut totals = CountsByName::new();
+        for shard in &self.0 {
+            for (name, &counts) in shard.0.lock().iter() {
+                add_counts(totals.entry(name.clone()).or_default(), counts);
+            }
+        }
+        totals
     }
 
     pub(crate) fn reset(&self) {
-        self.0.lock().clear();
+        for mut shard in self.lock_all() {
+            shard.clear();
+        }
     }
+
+    fn lock_all(&self) -> [MutexGuard<'_, CountsByName>; SHARDS] {
+        self.0.each_ref().map(|shard| shard.0.lock())
+    }
+}
+
+fn add_counts(total: &mut NamespaceCounts, counts: NamespaceCounts) {
+    total.reads += counts.reads;
+    total.read_bytes += counts.read_bytes;
+    total.writes += counts.writes;
+    total.write_bytes += counts.write_bytes;
+    total.quota_errors += counts.quota_errors;
 }
 
 /// The summed limits and usage of all quotas in a namespace (a top-level znode). An unset limit is
@@ -158,6 +210,27 @@ mod tests {
         table.remove_deleted(&DataTree::new(1, ox_tree::TreeOptions::default()));
         let left = table.snapshot();
         assert_eq!((left.len(), left["zookeeper"].reads), (1, 1000));
+    }
+
+    #[test]
+    fn threads_share_one_set_of_namespaces() {
+        let table = NamespaceTable::default();
+        std::thread::scope(|scope| {
+            for thread in 0..4 {
+                let table = &table;
+                scope.spawn(move || {
+                    let mut traffic = NamespaceTraffic::default();
+                    for n in 0..200 {
+                        traffic.record_read("/shared", 1);
+                        traffic.record_read(&format!("/t{thread}-{n}"), 1);
+                        table.add(&mut traffic);
+                    }
+                });
+            }
+        });
+        let counts = table.snapshot();
+        assert_eq!(counts.len(), MAX_TRAFFIC_NAMESPACES);
+        assert_eq!(counts["shared"].reads, 800);
     }
 
     #[test]
