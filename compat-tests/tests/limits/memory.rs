@@ -25,6 +25,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         resident::cgroup_page_cache_and_snapshots_raise_no_alarm,
         resident::cgroup_restore_raises_no_alarm,
         resident::cgroup_stalled_learner_raises_no_alarm,
+        resident::cgroup_small_learner_joins_a_busy_leader_at_once,
     ]
 }
 

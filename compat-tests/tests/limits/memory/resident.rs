@@ -201,3 +201,37 @@ pub(super) fn cgroup_stalled_learner_raises_no_alarm() -> Result<(), SkipReason>
     assert_no_alarm(ensemble.server(leader));
     Ok(())
 }
+
+/// The leader queues twice the learner's limit for its unsynced log behind the snapshot.
+pub(super) fn cgroup_small_learner_joins_a_busy_leader_at_once() -> Result<(), SkipReason> {
+    const TRANSFER: &str = "Getting a snapshot";
+    require_oxkeeper()?;
+    let cgroup = MemoryCgroup::new(512)?;
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        .with_config("initLimit", "1000")
+        .with_config("syncLimit", "1000")
+        .with_property("zookeeper.forceSnapshotSync", "true")
+        .build();
+    let small = 1;
+    let confined = cgroup.confine(ensemble.member_setup(small).clone())?;
+    ensemble.update_setup(small, |_| confined);
+    for sid in [2, 3] {
+        ensemble.start(sid)?;
+    }
+    let mut client = Client::connect(ensemble.client_address(ensemble.wait_for_leader()));
+    grow(&mut client, "data", 120);
+
+    ensemble.start(small)?;
+    ensemble.wait_for_log(small, TRANSFER);
+    ensemble.pause(small);
+    churn(&mut client, 130);
+    ensemble.resume(small);
+    wait_for("the small member to serve", || {
+        churn(&mut client, 2);
+        ensemble.query_role(small)
+    });
+    ensemble.wait_for_same_zxid();
+    let log = ensemble.read_log(small);
+    assert_eq!(log.matches("Getting a ").count(), 1, "{log}");
+    Ok(())
+}
