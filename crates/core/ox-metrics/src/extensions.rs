@@ -75,6 +75,9 @@ pub(crate) fn write_extension_metrics(
     let name = "zk_ext_slow_requests_total";
     let help = "Requests that took one second or longer.";
     out.write_metric(name, "counter", help, metrics.slow_requests.value() as f64);
+    let name = "zk_ext_client_input_holds_total";
+    let help = "Times that the input of a very busy connection was held for about 1 ms, to serve it in a batch.";
+    out.write_metric(name, "counter", help, metrics.input_holds.value() as f64);
     let name = "zk_ext_log_lines_dropped_total";
     let help = "Lines of the server log that were dropped because its output blocked or failed.";
     out.write_metric(name, "counter", help, DROPPED_LOG_LINES.value() as f64);

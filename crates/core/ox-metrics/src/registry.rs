@@ -294,6 +294,8 @@ metrics! {
         namespaces: NamespaceTable,
         /// Requests that reached the threshold of the slow request log.
         slow_requests: Counter,
+        /// The times that a connection's input was held.
+        input_holds: Counter,
         /// Response sizes, in bytes.
         client_response_size: BufferSizeStats,
         /// Sizes of the transactions that this member has logged in its current role, in bytes.

@@ -22,7 +22,7 @@ pub use allocator::{release_free_memory, set_memory_release_hook};
 pub use interface::{
     CpuThrottling, JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
-pub use tcp::{is_fin_acknowledged, unacknowledged_bytes};
+pub use tcp::{is_fin_acknowledged, set_readable_threshold, unacknowledged_bytes};
 
 /// Returns the implementation for this system.
 ///

@@ -1,5 +1,6 @@
-//! Reads the kernel's state of a TCP connection.
+//! Reads and changes the kernel's state of a TCP connection.
 
+use std::io;
 use std::os::fd::BorrowedFd;
 
 /// Returns whether the peer has acknowledged the shutdown of a socket that it has not closed itself.
@@ -55,4 +56,50 @@ pub fn unacknowledged_bytes(socket: BorrowedFd<'_>) -> Option<usize> {
 #[cfg(not(target_os = "linux"))]
 pub fn unacknowledged_bytes(_: BorrowedFd<'_>) -> Option<usize> {
     None
+}
+
+/// Makes a socket readable only once it holds `bytes` (`SO_RCVLOWAT`). Does nothing before Linux 4.18, where
+/// lowering the threshold does not report the input that has arrived meanwhile.
+///
+/// # Errors
+/// Fails if `socket` is not an open socket.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "neither rustix nor nix offers SO_RCVLOWAT")]
+pub fn set_readable_threshold(socket: BorrowedFd<'_>, bytes: u16) -> io::Result<()> {
+    use std::os::fd::AsRawFd as _;
+    use std::sync::LazyLock;
+
+    use procfs::KernelVersion;
+
+    static IS_SUPPORTED: LazyLock<bool> = LazyLock::new(|| {
+        KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(4, 18, 0))
+    });
+    if !*IS_SUPPORTED {
+        return Ok(());
+    }
+    let bytes = libc::c_int::from(bytes);
+    // SAFETY: The kernel reads one integer from `bytes`.
+    let status = unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_RCVLOWAT,
+            (&raw const bytes).cast(),
+            libc::c_int::BITS / 8,
+        )
+    };
+    if status == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
+}
+
+/// Does nothing, because only Linux reports earlier input when the threshold is lowered.
+///
+/// # Errors
+/// Never fails.
+#[cfg(not(target_os = "linux"))]
+pub fn set_readable_threshold(_: BorrowedFd<'_>, _: u16) -> io::Result<()> {
+    Ok(())
 }

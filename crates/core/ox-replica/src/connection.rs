@@ -12,6 +12,7 @@
 //! Source: `NIOServerCnxn.java`; client-protocol.md 1, 2 and 12.
 
 mod activity;
+mod batching;
 mod clickhouse;
 pub(crate) mod decoding;
 mod deferred;

@@ -16,6 +16,7 @@ pub enum CodePath {
     SilentClient,
     Blocked,
     RateLimit,
+    HeldInput,
     LargeReadWait,
     SharedCopy,
     ListingStep,
@@ -52,7 +53,7 @@ pub enum CodePath {
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 45] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
@@ -65,6 +66,7 @@ impl CodePath {
         Self::SilentClient,
         Self::Blocked,
         Self::RateLimit,
+        Self::HeldInput,
         Self::LargeReadWait,
         Self::SharedCopy,
         Self::ListingStep,
@@ -117,6 +119,7 @@ impl CodePath {
             Self::SilentClient => "silent client disconnected",
             Self::Blocked => "reads blocked",
             Self::RateLimit => "rate limit awaited",
+            Self::HeldInput => "input held for a batch",
             Self::LargeReadWait => "large read waits for memory",
             Self::SharedCopy => "response shares an earlier copy",
             Self::ListingStep => "listing interrupted",

@@ -18,6 +18,7 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     copied_backlog_bytes: 16,
     stall_timeout_ms: 200,
     min_upload_bytes: 16,
+    batching_rate: 40,
 };
 
 /// The step sizes with that setting.

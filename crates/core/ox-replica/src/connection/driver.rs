@@ -86,9 +86,9 @@ pub trait ConnectionDriver {
 /// What a driver must do before it polls its `ConnectionFlow` again. If the connection begins to
 /// close during any wait, the driver abandons the action and the flow.
 ///
-/// During every wait, it follows `ConnectionFlow::schedule_check`. While it waits for room in the core or
-/// for the rate limit, it calls `ConnectionFlow::on_busy_wake_up` after each wake-up and whenever the socket
-/// has room, and then sends if `ConnectionFlow::may_send`.
+/// During every wait, it follows `ConnectionFlow::schedule_check`. While it waits for room in the core, for
+/// the rate limit or for the end of a hold, it calls `ConnectionFlow::on_busy_wake_up` after each wake-up and
+/// whenever the socket has room, and then sends if `ConnectionFlow::may_send`.
 #[derive(Debug)]
 pub enum ConnectionAction {
     /// Read and decode at most this many bytes, and call `ConnectionFlow::on_received`.
@@ -127,6 +127,8 @@ pub enum ConnectionAction {
     AwaitConfirmation,
     /// Wait until the rate limit's delay ends. This consumes wake-ups.
     AwaitRateLimit,
+    /// Wait for about a millisecond, during which input wakes nothing. This consumes wake-ups.
+    HoldInput,
     /// Wait for a wake-up, or until the socket accepts more of the output that is waiting for it.
     AwaitActivity {
         /// Whether input also ends the wait. Report it with `ConnectionFlow::on_readable`.

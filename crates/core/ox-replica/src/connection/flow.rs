@@ -8,6 +8,7 @@
 //! - No request runs while unsent responses fill the window. Unsent events stop nothing.
 //! - A full window does not stop reception, and waiting for the core does not stop sending.
 //! - A large transfer continues only in a turn, so a herd of readers does not delay small requests.
+//! - Input is held only directly after a receive that has emptied the socket, and never with queued requests.
 //! - A round sends nothing while the lease withholds output.
 //! - The connection waits only if something will wake it for each request and byte that it holds. A wait
 //!   for memory has a place in the account's queue, and needs no timer.
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use self::execution::Execution;
 use self::receiving::Receiving;
 use super::activity::ActivityMonitor;
+use super::batching::Batching;
 use super::deferred::DeferredInput;
 use super::driver::{ConnectionAction, ConnectionDriver};
 use crate::admission::submission::Submission;
@@ -85,6 +87,7 @@ pub struct ConnectionFlow {
     has_large_output: bool,
     /// Whether input ends the current wait.
     is_reading: bool,
+    batching: Batching,
 }
 
 impl ConnectionFlow {
@@ -106,6 +109,7 @@ impl ConnectionFlow {
             has_transfer_turn: false,
             has_large_output: false,
             is_reading: false,
+            batching: Batching::new(driver.now()),
         };
         flow.defer_early_input(driver);
         flow
@@ -200,8 +204,8 @@ impl ConnectionFlow {
         ConnectionAction::AwaitTransferTurn
     }
 
-    /// Reports a wake-up during a wait for room in the core or for the rate limit. That consumes it, so a
-    /// new round follows the wait.
+    /// Reports a wake-up during a wait for room in the core, for the rate limit or for the end of a hold.
+    /// That consumes it, so a new round follows the wait.
     pub fn on_busy_wake_up(&mut self) {
         self.phase = Phase::Start;
         self.activity.on_wait();

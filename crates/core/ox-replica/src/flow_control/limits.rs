@@ -175,6 +175,8 @@ pub struct FlowLimits {
     pub stall_timeout_ms: i64,
     /// How much of an upload must arrive within that time. The default is about 26 kbit/s.
     pub min_upload_bytes: usize,
+    /// The requests per second above which a connection's input may be held, to run in batches.
+    pub batching_rate: i64,
 }
 
 impl FlowLimits {
@@ -192,6 +194,7 @@ impl FlowLimits {
         copied_backlog_bytes: 16 << 10,
         stall_timeout_ms: 5000,
         min_upload_bytes: 16 << 10,
+        batching_rate: 20_000,
     };
 }
 

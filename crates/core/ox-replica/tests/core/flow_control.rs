@@ -1,5 +1,6 @@
 //! Who waits for memory, and who is disconnected for it.
 
+mod batching;
 mod deferral;
 mod eviction;
 mod intake;

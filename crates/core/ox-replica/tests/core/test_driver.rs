@@ -73,6 +73,7 @@ pub(crate) enum Wait {
     Socket,
     Memory(AccountKind),
     Confirmation,
+    Hold,
 }
 
 impl TestDriver {
@@ -193,6 +194,7 @@ impl TestDriver {
                 ConnectionAction::AwaitTurn | ConnectionAction::AwaitTransferTurn => {
                     self.turns += 1
                 }
+                ConnectionAction::HoldInput => return Wait::Hold,
                 ConnectionAction::AwaitConfirmation => return Wait::Confirmation,
                 ConnectionAction::AwaitActivity { for_input } => match flow.awaited_account() {
                     Some(memory) => return Wait::Memory(memory),

@@ -49,6 +49,8 @@ impl ClientConnection {
         mut outcome: Result<(), CloseReason>,
         shutdown: &ShutdownSignal,
     ) {
+        // A hold may have been cancelled. A socket that fails here fails in the next steps too.
+        let _ = self.socket.unmute_input();
         let is_silent = self.report_close(outcome.as_ref().err());
         let (context, core) = (Arc::clone(&self.context), self.core.clone());
         let leased_linger = (outcome.as_ref().ok()).and_then(|()| self.leased_linger_timeout());

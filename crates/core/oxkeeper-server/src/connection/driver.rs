@@ -28,7 +28,7 @@ impl ClientConnection {
             match flow.poll_action(self) {
                 ConnectionAction::Receive(limit) => {
                     let count = self.read_available(limit)?;
-                    let has_buffered_input = self.socket.has_buffered_requests();
+                    let has_buffered_input = self.socket.has_more_input();
                     flow.on_received(self, count, has_buffered_input);
                 }
                 ConnectionAction::ReceiveDeferred(limit) => {
@@ -92,6 +92,10 @@ impl ClientConnection {
                 ConnectionAction::AwaitRateLimit => {
                     drop(turn.take());
                     Box::pin(self.wait_for_rate_limit(&mut flow)).await?;
+                }
+                ConnectionAction::HoldInput => {
+                    drop(turn.take());
+                    Box::pin(self.hold_input(&mut flow)).await?;
                 }
                 ConnectionAction::AwaitActivity { for_input } => {
                     drop(turn.take());

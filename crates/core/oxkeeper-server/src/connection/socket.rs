@@ -96,6 +96,11 @@ impl ClientSocket {
         }
     }
 
+    /// Returns whether the last read has stopped before the socket was empty.
+    pub(crate) fn has_more_input(&self) -> bool {
+        matches!(self, Self::Tls(socket) if socket.has_more)
+    }
+
     /// Returns whether buffered output remains unsent.
     pub(crate) fn has_unsent_data(&self) -> bool {
         match self {

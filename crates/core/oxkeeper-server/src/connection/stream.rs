@@ -16,12 +16,16 @@ use super::socket::{ClientSocket, enable_reset_on_close};
 /// The maximum number of response bytes that are encoded at a time.
 const ENCODE_CHUNK_BYTES: usize = 32 << 10;
 
+/// The input that wakes the runtime even during a hold. A larger value would enlarge the kernel's buffer.
+const MUTED_INPUT_BYTES: u16 = 32 << 10;
+
 /// The byte stream of a client connection.
 pub(super) struct ClientStream {
     socket: ClientSocket,
     codec: Option<Box<Codec>>,
     /// The number of bytes that the codec has received since [`Self::take_encoded_count`].
     encoded_count: usize,
+    is_muted: bool,
 }
 
 impl ClientStream {
@@ -30,6 +34,7 @@ impl ClientStream {
             socket,
             codec: None,
             encoded_count: 0,
+            is_muted: false,
         }
     }
 
@@ -44,8 +49,13 @@ impl ClientStream {
     }
 
     /// Returns whether the codec holds input that has not been read.
-    pub(super) fn has_buffered_requests(&self) -> bool {
+    fn has_buffered_requests(&self) -> bool {
         self.codec.as_deref().is_some_and(Codec::has_requests)
+    }
+
+    /// Returns whether the last read may have left input behind, although its buffer had room.
+    pub(super) fn has_more_input(&self) -> bool {
+        self.has_buffered_requests() || self.socket.has_more_input()
     }
 
     /// Returns how many bytes the codec has received since the last call. A read returns nothing
@@ -157,6 +167,19 @@ impl ClientStream {
     pub(super) fn limit_unsent_bytes(&self, bytes: u32) {
         let socket = self.socket.tcp().as_fd();
         let _ = ox_platform::current().limit_unsent_bytes(socket, bytes);
+    }
+
+    /// Keeps arriving requests from waking the runtime, until [`Self::unmute_input`].
+    pub(super) fn mute_input(&mut self) -> io::Result<()> {
+        self.is_muted = true;
+        ox_platform::set_readable_threshold(self.socket.tcp().as_fd(), MUTED_INPUT_BYTES)
+    }
+
+    pub(super) fn unmute_input(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.is_muted) {
+            ox_platform::set_readable_threshold(self.socket.tcp().as_fd(), 1)?;
+        }
+        Ok(())
     }
 
     pub(super) fn unacknowledged_bytes(&self) -> Option<usize> {

@@ -5,5 +5,6 @@
 mod closing;
 mod fixture;
 mod handshake;
+mod muting;
 mod renewal;
 mod sharing;

@@ -5,12 +5,17 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{ConnectionDriver as _, ConnectionFlow};
-use tokio::time::{Sleep, sleep_until};
+use tokio::time::{Sleep, sleep, sleep_until};
 
 use super::ClientConnection;
+
+/// The timer of a hold. Tokio rounds a deadline up to its next millisecond, and sleeps for whole milliseconds,
+/// so this lasts about 1 ms, and a timer of 1 ms would last two.
+const HOLD_TIMER: Duration = Duration::from_micros(1);
 
 /// The timer for the next check. It outlives a wait, so that a busy connection rarely sets it.
 pub(super) type CheckTimer = Option<(MonotonicMs, Pin<Box<Sleep>>)>;
@@ -81,6 +86,14 @@ impl ClientConnection {
         .await;
         self.client.wake_on_confirmation(false);
         result
+    }
+
+    /// Lets requests gather in the socket, and sends the responses to earlier ones meanwhile.
+    pub(super) async fn hold_input(&mut self, flow: &mut ConnectionFlow) -> io::Result<()> {
+        self.context.metrics.input_holds.add(1);
+        self.socket.mute_input()?;
+        self.wait_while_sending(flow, sleep(HOLD_TIMER)).await?;
+        self.socket.unmute_input()
     }
 
     /// Runs the checks that are due, and arranges a wake-up for the next.

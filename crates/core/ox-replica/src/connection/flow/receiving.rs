@@ -13,6 +13,8 @@ pub(super) enum Receiving {
     Ready,
     /// The last receive has completed requests, and may have left more behind. They need a turn.
     Backlog,
+    /// The last receive has emptied the socket of a very busy connection, whose next requests should gather.
+    AwaitsBatch,
     /// Further input needs room in an account.
     AwaitsMemory(Waiter),
 }
@@ -216,8 +218,18 @@ impl ConnectionFlow {
     ) {
         let has_more = self.end_receiving(count) || has_buffered_input;
         let is_copy = driver.protocol().partial_packet().len() >= count.max(1);
+        // The queue was empty before, unless the connection is paused.
+        let requests = driver.protocol().queued_request_count() as i64;
+        let threshold = driver.protocol().flow_limits.batching_rate;
+        let is_busy = requests > 0
+            && !self.is_paused()
+            && self
+                .batching
+                .on_requests(requests, threshold, || driver.now());
         self.receiving = if has_more && !is_copy {
             Receiving::Backlog
+        } else if is_busy && !has_more {
+            Receiving::AwaitsBatch
         } else {
             Receiving::Ready
         };

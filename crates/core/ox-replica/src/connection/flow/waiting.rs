@@ -56,7 +56,15 @@ impl ConnectionFlow {
             self.await_execution(driver)
         };
         self.settle(driver);
-        if matches!(action, ConnectionAction::AwaitActivity { for_input: true }) {
+        let takes_input = matches!(action, ConnectionAction::AwaitActivity { for_input: true });
+        if matches!(self.receiving, Receiving::AwaitsBatch) {
+            // Requests gather during any other wait too.
+            self.receiving = Receiving::Ready;
+            if takes_input && self.deferred.is_none() && !self.memory.has_upload() {
+                return (Phase::Start, Some(ConnectionAction::HoldInput));
+            }
+        }
+        if takes_input {
             self.await_input(driver)
         } else {
             self.stop_waiting_for_input_room();

@@ -8,6 +8,7 @@
 //! - C6: waiting input and the connect response renew the session, so that P23 does not hold only by
 //!   disconnecting.
 //! - C7: a connection renews its session only shortly after activity of the client.
+//! - C15: input is held at most once between two receives, and never while the connection has other work.
 
 use ox_proto::{OpCode, SessionId};
 use ox_replica::{ConnectionAction, ConnectionDriver as _, PauseReason};
@@ -51,6 +52,13 @@ pub(super) fn check_action(
             if state.pause_reason.is_some() =>
         {
             "C4: overtakes an earlier connection"
+        }
+        ConnectionAction::HoldInput
+            if !state.ledger.has_received
+                || state.protocol.has_queued_requests()
+                || state.ledger.deferred_bytes > 0 =>
+        {
+            "C15: holds its input although it has work"
         }
         _ => return,
     };

@@ -17,6 +17,8 @@ use super::stepped_read::SteppedRead;
 use super::task::TaskContext;
 use crate::paths::CodePath;
 
+const HOLD_MICROS: i64 = 1000;
+
 /// An action that has not finished.
 enum Wait {
     /// Ends with a wake-up, with input if `for_input`, or with room for unsent output.
@@ -28,6 +30,7 @@ enum Wait {
     Turn(i64),
     Confirmation,
     RateLimit,
+    Hold(i64),
     Read(Box<SteppedRead>),
 }
 
@@ -207,6 +210,10 @@ impl FlowDriver {
                 cx.set_timer(state, cx.clock.virtual_time_at(state.due_ms));
                 Some(Wait::RateLimit)
             }
+            ConnectionAction::HoldInput => {
+                cx.count(CodePath::HeldInput);
+                Some(Wait::Hold(cx.set_timer(state, cx.env.now + HOLD_MICROS)))
+            }
             ConnectionAction::AwaitActivity { for_input } => {
                 if let Some(account) = state.ledger.awaited_memory {
                     cx.count(match account {
@@ -267,7 +274,7 @@ impl FlowDriver {
                 }
                 has_ended
             }
-            Some(Wait::Submit(_, time)) if cx.env.now < *time => {
+            Some(Wait::Submit(_, time) | Wait::Hold(time)) if cx.env.now < *time => {
                 self.send_while_waiting(cx, state)?;
                 false
             }
@@ -292,7 +299,7 @@ impl FlowDriver {
                 self.send_while_waiting(cx, state)?;
                 false
             }
-            Some(Wait::RateLimit) => true,
+            Some(Wait::RateLimit | Wait::Hold(_)) => true,
             Some(Wait::Read(read)) => read.poll(reader, cx, state, &mut self.flow)?,
         })
     }

@@ -15,6 +15,8 @@ pub(super) struct Ledger {
     pub(super) may_have_window: bool,
     /// The account in whose queue the connection waited when it last chose an action.
     pub(super) awaited_memory: Option<AccountKind>,
+    /// Whether the connection has received since its input was last held.
+    pub(super) has_received: bool,
     send_queue_bytes: usize,
     /// Whether the client has read something since the last activity check.
     has_read: bool,
@@ -51,7 +53,12 @@ impl Ledger {
         self.on_decoded(protocol);
         self.is_settled = false;
         match *action {
-            ConnectionAction::AwaitActivity { .. } => {
+            ConnectionAction::Receive(_) => self.has_received = true,
+            ConnectionAction::HoldInput => self.has_received = false,
+            _ => {}
+        }
+        match *action {
+            ConnectionAction::AwaitActivity { .. } | ConnectionAction::HoldInput => {
                 self.on_wait(protocol, 0);
                 self.may_have_window = in_core > 0;
             }
