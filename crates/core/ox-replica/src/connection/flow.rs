@@ -187,6 +187,9 @@ impl ConnectionFlow {
     fn begin_wait(&mut self, driver: &mut impl ConnectionDriver) {
         self.activity.on_wait();
         self.charge_requests(driver, 0);
+        if !driver.protocol().has_queued_requests() {
+            self.memory.end_complete_upload();
+        }
     }
 
     /// Reports that `submission` waits for room in the intake.

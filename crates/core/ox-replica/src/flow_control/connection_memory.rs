@@ -154,13 +154,19 @@ impl ConnectionMemory {
     /// Records whether a request is arriving, once all earlier ones have left the queue.
     #[inline]
     pub(crate) fn set_uploading(&mut self, is_uploading: bool) {
-        let upload = self.upload.as_ref();
-        let is_complete = upload.is_some_and(|upload| upload.is_complete);
-        if is_complete || !is_uploading {
+        if is_uploading {
+            self.end_complete_upload();
+            self.upload.get_or_insert_default();
+        } else {
             self.end_upload();
         }
-        if is_uploading {
-            self.upload.get_or_insert_default();
+    }
+
+    /// Returns the room of an upload that has arrived, once its request has left the queue.
+    pub(crate) fn end_complete_upload(&mut self) {
+        let upload = self.upload.as_ref();
+        if upload.is_some_and(|upload| upload.is_complete) {
+            self.end_upload();
         }
     }
 

@@ -68,6 +68,26 @@ fn write_is_submitted_while_the_lease_withholds_output() {
 }
 
 #[test]
+fn submitted_upload_returns_its_room_while_the_lease_withholds_output() {
+    let (memory, database) = (memory_with(10 * MB, MB), database());
+    let _full = Charge::new(&memory, AccountKind::Input, MB);
+    let [mut first, mut second] = [(); 2].map(|()| Client::new(&memory));
+    let request = write(400_000);
+    let (start, end) = request.split_at(request.len() - 1);
+    assert_eq!(first.send(&database, start), Wait::Input);
+    assert_eq!(
+        second.send(&database, &request),
+        Wait::Memory(AccountKind::Input)
+    );
+
+    first.driver.withholds_output = true;
+    first.flow.on_readable();
+    assert_eq!(first.send(&database, end), Wait::Confirmation);
+    assert_eq!(second.send(&database, &[]), Wait::Input);
+    assert_eq!(second.driver.in_flight, 1);
+}
+
+#[test]
 fn deferred_input_waits_in_order_and_is_woken() {
     let (memory, database) = (memory_with(10 * MB, MB), database());
     let full = Charge::new(&memory, AccountKind::Deferred, 10 * MB);
