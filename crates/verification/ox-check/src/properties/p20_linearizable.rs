@@ -239,6 +239,8 @@ fn write_effect(operation: &Operation, committed: Option<&TxnChange>) -> WriteEf
         (RequestOutcome::Ok(_), _) => Ok(None),
         (RequestOutcome::Error(code), _)
         | (RequestOutcome::Unknown, Some(TxnChange::Error(code))) => Err(*code),
+        // Without their versions, many unanswered writes would have to be tried in every order.
+        (RequestOutcome::Unknown, Some(TxnChange::SetData { version, .. })) => Ok(Some(*version)),
         (RequestOutcome::Unknown, Some(_)) => Ok(None),
         (RequestOutcome::Unknown, None) => return WriteEffect::Irrelevant,
     };
