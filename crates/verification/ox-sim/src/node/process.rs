@@ -163,12 +163,18 @@ impl ServerProcess {
             // The core drops its events with its last output.
             let events = self.core.take_events();
             self.execute_outputs(env, &mut answers, &mut inputs);
-            for event in events.into_iter().flatten() {
-                if let CoreEvent::ResponseTooLarge { client, bytes } = event {
-                    self.connections
-                        .on_response_too_large(env, client, bytes, self.mode.is_none());
-                }
-            }
+            let too_large = events
+                .into_iter()
+                .flatten()
+                .filter_map(|event| match event {
+                    CoreEvent::ResponseTooLarge { client, bytes } => Some((client, bytes)),
+                    _ => None,
+                });
+            self.connections.on_responses_too_large(
+                env,
+                &Vec::from_iter(too_large),
+                self.mode.is_none(),
+            );
             env.invariants
                 .check_peer_state(self.id.node_index, self.core.peer().state());
             self.connections

@@ -77,22 +77,26 @@ impl ClientConnections {
         }
     }
 
-    /// Evicts a client for whose response the core has had no room. Between two leaders, the core
-    /// `holds_output`, which uses up that room without appearing in the account.
-    pub(crate) fn on_response_too_large(
+    /// Evicts the clients for whose responses the core has had no room in one turn. Between two leaders, the
+    /// core `holds_output`, which uses up that room without appearing in the account.
+    pub(crate) fn on_responses_too_large(
         &mut self,
         env: &mut SimEnv,
-        client: ClientId,
-        bytes: usize,
+        responses: &[(ClientId, usize)],
         holds_output: bool,
     ) {
-        self.memory.observe(env, self.process);
-        env.count_path(self.process.node_index, CodePath::GrownResponse);
-        if !holds_output {
-            let reason = EvictionReason::GrownResponse;
-            self.check_eviction(env, client, Eviction { reason, bytes });
+        for &(client, bytes) in responses {
+            self.memory.observe(env, self.process);
+            env.count_path(self.process.node_index, CodePath::GrownResponse);
+            if !holds_output {
+                let reason = EvictionReason::GrownResponse;
+                self.check_eviction(env, client, Eviction { reason, bytes });
+            }
         }
-        self.reset(client);
+        // The core has decided on all of them before any of their output is released.
+        for &(client, _) in responses {
+            self.reset(client);
+        }
     }
 
     fn reset(&mut self, client: ClientId) {
