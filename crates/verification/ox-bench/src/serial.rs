@@ -17,12 +17,13 @@ use crate::{BenchmarkPlan, Error};
 
 /// The CPU time that a sample represents. It is not a divisor of the timer tick.
 const SAMPLE_PERIOD: Duration = Duration::from_micros(997);
-const CORE_TASK_FRAME: &str = "CoreTask::";
+/// Symbols have the form `<path::Type>::method`.
+const CORE_TASK_FRAME: &str = "CoreTask>::";
 /// The function that holds the database lock exclusively, except while it calls [`UNLOCKED_FRAME`].
-const LOCKED_FRAME: &str = "CoreTask::process_slice";
+const LOCKED_FRAME: &str = "CoreTask>::process_slice";
 const UNLOCKED_FRAME: &str = "::wake_task";
 /// A stack that was unwound to one of these frames shows whether it belongs to the core task.
-const ROOT_FRAMES: [&str; 3] = [CORE_TASK_FRAME, "worker::Context::run", "thread_start"];
+const ROOT_FRAMES: [&str; 3] = [CORE_TASK_FRAME, "worker::Context>::run", "thread_start"];
 
 /// Numbers of samples.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -156,8 +157,8 @@ mod tests {
     #[test]
     fn samples_are_attributed_by_their_callers() {
         let stacks = [
-            "apply\nCoreTask::process_slice\nCoreTask::run\n\n",
-            "ClientHandle::wake_task\nCoreTask::process_slice\nCoreTask::run\n\n",
+            "apply\n<CoreTask>::process_slice\n<CoreTask>::run\n\n",
+            "<ClientHandle>::wake_task\n<CoreTask>::process_slice\n<CoreTask>::run\n\n",
             "fdatasync\nthread_start\n\n",
             "[unknown]\n\n",
         ];
