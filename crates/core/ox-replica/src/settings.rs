@@ -1,4 +1,4 @@
-//! Settings for sessions, znode types, quotas and authentication.
+//! Settings for sessions, znode types and authentication.
 
 use ox_proto::ServerId;
 use ox_session::LocalSessions;
@@ -20,8 +20,6 @@ pub struct CoreSettings {
     pub max_session_timeout_ms: i32,
     /// The options that affect how transactions are applied.
     pub tree: TreeOptions,
-    /// Rejects writes that exceed a hard quota (`zookeeper.enforceQuota`).
-    pub enforce_quota: bool,
     /// The maximum size of a transaction record in bytes, derived from `jute.maxbuffer`.
     pub max_record: usize,
     /// Allows creating TTL nodes (`zookeeper.extendedTypesEnabled`). The `tree` options determine
@@ -66,7 +64,6 @@ impl CoreSettings {
             min_session_timeout_ms: ticks(2),
             max_session_timeout_ms: ticks(20),
             tree,
-            enforce_quota: false,
             max_record: 1 << 20,
             ttl_nodes: tree.extended_types,
             reconfig_enabled: false,

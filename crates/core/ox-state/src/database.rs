@@ -11,7 +11,7 @@ use ox_tree::DataTree;
 
 use crate::copies::SharedCopies;
 use crate::digest_log::DigestLog;
-use crate::limits::{LimitRejections, MemoryCeiling, ResourceLimits};
+use crate::limits::{LimitRejections, MemoryCeiling, QuotaBreaches, ResourceLimits};
 use crate::state::DatabaseState;
 use crate::steps::StepLimits;
 use crate::traffic::NamespaceTraffic;
@@ -55,6 +55,8 @@ pub struct Database {
     /// A further limit that follows from the memory of the process, measured with the current tree.
     pub memory_ceiling: Option<MemoryCeiling>,
     pub rejections: LimitRejections,
+    /// The breaches that have not been logged yet.
+    pub quota_breaches: QuotaBreaches,
     /// How large operations are divided.
     pub steps: StepLimits,
     /// The requests that the core has handled, if per-namespace metrics are enabled.
@@ -77,6 +79,7 @@ impl Database {
             limits: ResourceLimits::default(),
             memory_ceiling: None,
             rejections: LimitRejections::default(),
+            quota_breaches: QuotaBreaches::default(),
             steps: StepLimits::default(),
             traffic: None,
         }

@@ -14,7 +14,9 @@ mod traffic;
 pub use copies::{SharedCopies, SharedCopy};
 pub use database::Database;
 pub use digest_log::DigestLog;
-pub use limits::{Limit, LimitRejections, MemoryCeiling, MultiReadLimits, ResourceLimits};
+pub use limits::{
+    Limit, LimitRejections, MemoryCeiling, MultiReadLimits, QuotaBreaches, ResourceLimits,
+};
 pub use state::DatabaseState;
 pub use steps::StepLimits;
 pub use traffic::{NamespaceCounts, NamespaceTraffic};

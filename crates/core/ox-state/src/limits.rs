@@ -1,7 +1,12 @@
 //! Limits on what clients may store, and counts of the requests that they have rejected.
 
+use std::collections::BTreeMap;
+
 use ox_proto::SessionId;
-use ox_tree::DataTree;
+use ox_tree::{DataTree, QuotaBreach};
+
+/// The number of quotas whose breaches are kept until they are logged.
+const MAX_BREACHED_QUOTAS: usize = 16;
 
 /// The limits that protect a server from overload. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,6 +21,8 @@ pub struct ResourceLimits {
     /// The number of watches that a session may have on this server.
     pub watches_per_session: Option<usize>,
     pub multi_read: MultiReadLimits,
+    /// Whether a leader rejects writes that exceed a hard quota, and reports breaches (`enforceQuota`).
+    pub enforces_quotas: bool,
 }
 
 /// The limits on ZooKeeper's form of multiRead, which can read one large znode thousands of times.
@@ -34,7 +41,9 @@ impl MultiReadLimits {
 }
 
 impl ResourceLimits {
-    /// Returns whether `tree` has reached the memory limit.
+    /// Returns whether `tree` has reached the memory limit. Outstanding proposals are not counted, because
+    /// backpressure bounds their size.
+    #[inline]
     pub fn is_memory_exhausted(&self, tree: &DataTree) -> bool {
         self.memory_bytes
             .is_some_and(|limit| tree.memory_bytes() >= limit)
@@ -110,5 +119,28 @@ impl LimitRejections {
 
     pub fn last_session(&self, limit: Limit) -> SessionId {
         self.0[limit as usize].1
+    }
+}
+
+/// The latest breach of each quota, with the number of writes that have exceeded it.
+#[derive(Debug, Default)]
+pub struct QuotaBreaches(BTreeMap<String, (QuotaBreach, u64)>);
+
+impl QuotaBreaches {
+    pub fn record(&mut self, breach: QuotaBreach) {
+        if let Some(entry) = self.0.get_mut(&breach.path) {
+            *entry = (breach, entry.1 + 1);
+        } else if self.0.len() < MAX_BREACHED_QUOTAS {
+            self.0.insert(breach.path.clone(), (breach, 1));
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Removes all entries, and returns them in the order of their paths.
+    pub fn take(&mut self) -> Vec<(QuotaBreach, u64)> {
+        Vec::from_iter(std::mem::take(&mut self.0).into_values())
     }
 }

@@ -28,7 +28,13 @@ pub fn grants_permission(acl: &[Acl], perm_mask: i32, ids: &[Id]) -> bool {
         || acl
             .iter()
             .any(|entry| entry.perms & perm_mask != 0 && matches_any_identity(&entry.id, ids))
-        || ids.iter().any(|id| id.scheme == "super")
+        || is_superuser(ids)
+}
+
+/// Returns whether a client with these identities bypasses all ACLs.
+#[inline]
+pub fn is_superuser(ids: &[Id]) -> bool {
+    ids.iter().any(|id| id.scheme == "super")
 }
 
 /// Returns whether `acl` is exactly the open ACL (`world:anyone:cdrwa`).
@@ -57,7 +63,8 @@ pub fn is_ip_id(id: &str) -> bool {
     IpNetwork::parse(id).is_some()
 }
 
-fn matches_address(acl_ip_id: &str, address: &str) -> bool {
+/// Returns whether `address` is in the range of an ID of the `ip` scheme.
+pub fn matches_address(acl_ip_id: &str, address: &str) -> bool {
     match (IpNetwork::parse(acl_ip_id), IpAddressBits::parse(address)) {
         (Some(network), Some(address)) => network.contains(address),
         _ => false,

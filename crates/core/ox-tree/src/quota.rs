@@ -103,6 +103,14 @@ pub struct SubtreeQuota<'a> {
     pub usage: StatsTrack,
 }
 
+impl SubtreeQuota<'_> {
+    /// Returns whether the number of znodes or bytes has a hard limit.
+    pub fn is_hard(&self) -> bool {
+        let limits = [self.limits.count_hard_limit, self.limits.byte_hard_limit];
+        limits.into_iter().flatten().any(|limit| limit >= 0)
+    }
+}
+
 /// The two znodes that define a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaNode {
@@ -164,22 +172,12 @@ pub struct QuotaState {
 }
 
 impl QuotaState {
-    /// Checks a change against the hard limits. `bytes_delta` is the change in data size, and
-    /// `count_delta` is 1 for a create.
+    /// Returns the limit that a change would exceed. `bytes_delta` is the change in data size, and
+    /// `count_delta` is 1 for a create. A hard limit takes precedence over a soft limit.
     ///
     /// # Errors
-    /// Returns `QuotaExceeded` if a limit is exceeded, or `MarshallingError` if the limits cannot
-    /// be parsed.
-    pub fn check_hard_limits(
-        &self,
-        quota_root: &str,
-        bytes_delta: i64,
-        count_delta: i64,
-    ) -> Result<(), ErrorCode> {
-        reject_hard_limit_breach(self.find_quota_breach(quota_root, bytes_delta, count_delta)?)
-    }
-
-    fn find_quota_breach(
+    /// Returns `MarshallingError` if the limits cannot be parsed.
+    pub fn find_breach(
         &self,
         quota_root: &str,
         bytes_delta: i64,
@@ -222,18 +220,8 @@ impl QuotaState {
             usage.bytes,
             bytes_delta,
         );
-        let (hard, soft): (Vec<_>, Vec<_>) = count
-            .into_iter()
-            .chain(bytes)
-            .partition(|breach| breach.is_hard);
-        Ok(hard.into_iter().chain(soft).next())
-    }
-}
-
-fn reject_hard_limit_breach(breach: Option<QuotaBreach>) -> Result<(), ErrorCode> {
-    match breach {
-        Some(breach) if breach.is_hard => Err(ErrorCode::QuotaExceeded),
-        Some(_) | None => Ok(()),
+        let breaches = count.into_iter().chain(bytes);
+        Ok(breaches.min_by_key(|breach| !breach.is_hard))
     }
 }
 
@@ -409,20 +397,9 @@ impl DataTree {
         }
     }
 
-    /// Checks a write against the hard limits of its quota, using only committed changes; see
-    /// [`QuotaState::check_hard_limits`].
-    pub fn check_quota(
-        &self,
-        path: &str,
-        bytes_delta: i64,
-        count_delta: i64,
-    ) -> Result<(), ErrorCode> {
-        reject_hard_limit_breach(self.quota_breach(path, bytes_delta, count_delta)?)
-    }
-
-    /// Returns the quota limit that a write would exceed. A hard limit takes precedence over the
-    /// corresponding soft limit, whose violation is only logged.
-    pub(crate) fn quota_breach(
+    /// Returns the quota limit that a write would exceed, using only committed changes; see
+    /// [`QuotaState::find_breach`].
+    pub fn quota_breach(
         &self,
         path: &str,
         bytes_delta: i64,
@@ -432,7 +409,7 @@ impl DataTree {
             return Ok(None);
         };
         self.quota_state(governed)
-            .find_quota_breach(governed, bytes_delta, count_delta)
+            .find_breach(governed, bytes_delta, count_delta)
     }
 
     /// Returns whether any path has a quota.

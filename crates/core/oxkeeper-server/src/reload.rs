@@ -49,6 +49,7 @@ impl ServerContext {
         next.four_letter_words = new.four_letter_words;
         next.clickhouse.whitelist = new.clickhouse.whitelist;
         next.overload = new.overload;
+        next.quotas = new.quotas;
         next.logging.level = new.logging.level;
         next.extensions.reload(new.extensions);
         next.redacted = new.redacted;

@@ -25,6 +25,7 @@ pub(crate) fn resolve_limits(config: &Config, available: u64) -> ResourceLimits 
             max_ops: config.extensions().multi_read_max_ops,
             max_bytes: config.extensions().multi_read_max_bytes,
         },
+        enforces_quotas: config.quotas.enforce,
         ..resolve_overload_limits(&config.overload, available)
     }
 }
@@ -33,7 +34,7 @@ pub(crate) fn resolve_limits(config: &Config, available: u64) -> ResourceLimits 
 /// memory of the cgroup or the host.
 fn resolve_overload_limits(settings: &OverloadSettings, available: u64) -> ResourceLimits {
     let (memory, lock_memory) = match settings.memory_limit {
-        Some(limit) => (limit, 0),
+        Some(limit) => (limit, limit.saturating_add(limit / 8)),
         // A tree that was migrated from Apache ZooKeeper may exceed the default.
         None => (default_memory_limit(available), available / 5 * 4),
     };
@@ -42,7 +43,7 @@ fn resolve_overload_limits(settings: &OverloadSettings, available: u64) -> Resou
         lock_memory_bytes: usize::try_from(lock_memory).unwrap_or(usize::MAX),
         ephemerals_per_session: settings.ephemerals_per_session,
         watches_per_session: settings.watches_per_session,
-        multi_read: MultiReadLimits::default(),
+        ..ResourceLimits::default()
     }
 }
 
@@ -105,6 +106,18 @@ mod tests {
     fn default_memory_limit_leaves_a_reserve() {
         let limit = |mib: u64| default_memory_limit(mib * MIB) / MIB;
         assert_eq!([256, 512, 1024, 16_384].map(limit), [102, 256, 768, 12_288]);
+    }
+
+    #[test]
+    fn explicit_memory_limit_has_a_reserve_for_locks() {
+        let reserve = |memory_limit| {
+            let settings = OverloadSettings {
+                memory_limit,
+                ..OverloadSettings::default()
+            };
+            resolve_overload_limits(&settings, 1000 * MIB).lock_memory_bytes >> 20
+        };
+        assert_eq!([Some(64 * MIB), None].map(reserve), [72, 800]);
     }
 
     #[test]

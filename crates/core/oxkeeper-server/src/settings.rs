@@ -133,7 +133,6 @@ pub(crate) fn core_settings(
         min_session_timeout_ms: session_timeout_ms(config.sessions.min_timeout),
         max_session_timeout_ms: session_timeout_ms(config.sessions.max_timeout),
         tree: store.tree,
-        enforce_quota: config.quotas.enforce,
         reconfig_enabled: config.reconfig_enabled,
         max_record: config
             .limits

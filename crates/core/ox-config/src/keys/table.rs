@@ -110,7 +110,8 @@ key_table! {
         EMULATE_353_TTL_NODES = key("emulate353TTLNodes", Property, Bool, Value("false"), Supported,
             "Use the TTL encoding of ZooKeeper 3.5.3");
         ENFORCE_QUOTA = key("enforceQuota", Property, Bool, Value("false"), Supported,
-            "Reject requests that exceed a hard quota");
+            "Reject writes that exceed a [hard quota](../operating/sharing.md#set-the-limits), and log \
+             the breaches of all quotas").on_reload(Live);
         CONTAINER_CHECK_INTERVAL_MS = key("znode.container.checkIntervalMs", Flag, Int, Value("60000"), Supported,
             "Milliseconds between checks for empty containers and expired TTL nodes");
         CONTAINER_MAX_PER_MINUTE = key("znode.container.maxPerMinute", Flag, Int, Value("10000"), Supported,
@@ -330,8 +331,8 @@ key_table! {
             "Reject a request that has been throttled for longer than this many milliseconds; 0 \
              is unlimited");
         ANY_REQUEST_RATE = key("requestRate.*", Property, Text, Unset, Family,
-            "Oxkeeper extension. Requests per second for one user, address or subtree, such as `100 \
-             digest:bob`, `20 ip:10.0.0.7` or `500 /app`").on_reload(Live);
+            "Oxkeeper extension. Requests per second for one user, address range or subtree, such as `100 \
+             digest:bob`, `20 ip:10.0.0.0/24` or `500 /app`").on_reload(Live);
     }
     KeySection {
         title: "Authentication and ACLs",

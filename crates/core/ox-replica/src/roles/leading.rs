@@ -441,8 +441,8 @@ impl LeaderRole {
         self.prep.begin_txn();
         let txn = prepare_txn(&mut self.prep, &txn_request.prepare_context(context, zxid))
             .unwrap_or_else(error_txn);
-        if let Some(rejection) = self.prep.take_rejection() {
-            rejection.record(context.database, txn_request.session);
+        if let Some(breach) = self.prep.take_breach() {
+            breach.record(context.database, txn_request.session);
         }
         let header = txn_request.build_txn_header(context, zxid, &txn);
         self.log_and_propose(context, header, txn, txn_request.origin);

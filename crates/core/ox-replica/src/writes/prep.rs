@@ -25,7 +25,7 @@ use ox_tree::{
 
 use crate::auth::AuthSettings;
 use crate::auth::acl::{self, AclPermissionCache};
-use crate::limits::{WriteRejection, is_acl_growth, is_exempt_lock};
+use crate::limits::{LimitBreach, is_acl_growth, is_exempt_lock, is_exempt_quota_write};
 use crate::protocol::clickhouse::KEEPER_PATH;
 use crate::settings::{CoreSettings, ReaperSettings};
 use crate::writes::pending::{PendingNode, PendingView};
@@ -45,7 +45,6 @@ pub(crate) struct TxnPreparer {
     auth: AuthSettings,
     options: TreeOptions,
     ttl_nodes: bool,
-    enforce_quota: bool,
     close_session_lists: bool,
     max_close_record: usize,
     /// Whether `/keeper` is reserved for ClickHouse's extensions.
@@ -57,8 +56,8 @@ pub(crate) struct TxnPreparer {
     /// The cached results of the ACL checks for the current transaction. The entries stay valid
     /// because an ACL that the transaction replaces is not freed until the cache is cleared.
     acl_cache: AclPermissionCache,
-    /// The limit or quota that has rejected the current transaction.
-    rejection: Option<WriteRejection>,
+    /// The limit or quota that the current transaction has exceeded.
+    breach: Option<LimitBreach>,
 }
 
 /// The context in which a request is prepared.
@@ -88,11 +87,10 @@ impl TxnPreparer {
     pub(crate) fn new(tree: &DataTree, hash_seed: u64, settings: &CoreSettings) -> Self {
         Self {
             pending: PendingView::new(tree, hash_seed),
-            quotas: PendingQuotas::new(settings.enforce_quota),
+            quotas: PendingQuotas::default(),
             auth: settings.auth.clone(),
             options: settings.tree,
             ttl_nodes: settings.ttl_nodes,
-            enforce_quota: settings.enforce_quota,
             close_session_lists: settings.close_session_lists,
             max_close_record: settings.max_close_record.min(settings.max_record),
             reserves_keeper_path: settings.clickhouse.is_some(),
@@ -100,7 +98,7 @@ impl TxnPreparer {
             reaper: settings.reaper,
             open: [Acl::world(Acl::ALL)],
             acl_cache: AclPermissionCache::default(),
-            rejection: None,
+            breach: None,
         }
     }
 
@@ -118,9 +116,9 @@ impl TxnPreparer {
         self.quotas.roll_back();
     }
 
-    /// Takes the limit or quota that has rejected the transaction that was just prepared.
-    pub(crate) fn take_rejection(&mut self) -> Option<WriteRejection> {
-        self.rejection.take()
+    /// Takes the limit or quota that the transaction that was just prepared has exceeded.
+    pub(crate) fn take_breach(&mut self) -> Option<LimitBreach> {
+        self.breach.take()
     }
 
     /// Returns the digest for the transaction that was just prepared.
@@ -222,19 +220,22 @@ impl TxnPreparer {
             _ if ephemeral => cx.session.0,
             _ => 0,
         };
-        let may_be_lock = ephemeral || owner == CONTAINER_OWNER;
-        let content = (path, data.as_deref().unwrap_or_default(), &acl[..]);
-        if !(may_be_lock
-            && cx.limits.is_memory_exhausted(cx.tree)
-            && is_exempt_lock(&cx.limits, cx.tree, content))
-        {
-            self.check_memory(cx)?;
+        if cx.limits.is_memory_exhausted(cx.tree) {
+            let data = data.as_deref().unwrap_or_default();
+            let may_be_lock = ephemeral || owner == CONTAINER_OWNER;
+            let is_lock = may_be_lock && is_exempt_lock(&cx.limits, cx.tree, (path, data, &acl));
+            // The tree stores equal ACLs once.
+            let has_known_acl = is_open_acl(&acl) || parent.acl.as_deref() == Some(&acl);
+            let is_quota = has_known_acl && is_exempt_quota_write(cx.tree, path, data.len());
+            if !is_lock && !is_quota {
+                return Err(self.reject(Limit::Memory));
+            }
         }
         if ephemeral
             && let Some(limit) = cx.limits.ephemerals_per_session
             && self.pending.owns_at_least(cx.tree, cx.session, limit)
         {
-            return Err(self.reject(WriteRejection::Limit(Limit::Ephemerals)));
+            return Err(self.reject(Limit::Ephemerals));
         }
         let path = sequential_path.unwrap_or_else(|| take(&mut create.path));
         parent.sequence = parent.sequence.wrapping_add(1);
@@ -374,8 +375,11 @@ impl TxnPreparer {
         let growth = UsageDelta::from_data_lengths(Some(node.length), Some(length));
         self.check_quota(cx, path, growth)?;
         let version = check_version(request.version, node.stat.version)?;
-        if length > node.length {
-            self.check_memory(cx)?;
+        if length > node.length
+            && cx.limits.is_memory_exhausted(cx.tree)
+            && !is_exempt_quota_write(cx.tree, path, length)
+        {
+            return Err(self.reject(Limit::Memory));
         }
         node.stat.version = version;
         node.stat.mzxid = cx.zxid.0;
@@ -401,8 +405,10 @@ impl TxnPreparer {
         let mut node = self.node_if_permitted(cx, &request.path, Acl::ADMIN)?;
         let version = check_version(request.version, node.stat.aversion)?;
         let previous = node.acl.as_deref().unwrap_or(&self.open);
-        if is_acl_growth(&cx.limits, cx.tree, previous, &acl) {
-            self.check_memory(cx)?;
+        if is_acl_growth(&cx.limits, cx.tree, previous, &acl)
+            && cx.limits.is_memory_exhausted(cx.tree)
+        {
+            return Err(self.reject(Limit::Memory));
         }
         let path = take(&mut request.path);
         node.acl = restricted_acl(&acl);
@@ -456,10 +462,9 @@ impl TxnPreparer {
             failed |= outcome.is_err();
             txns.push(outcome.unwrap_or_else(|error| Txn::Error(ErrorTxn { err: error.code() })));
         }
-        if !failed && let Some(index) = self.quotas.first_deferred_breach(cx.tree) {
+        if !failed && let Some((index, breach)) = self.quotas.first_deferred_breach(cx.tree) {
             let error = |error: ErrorCode| Txn::Error(ErrorTxn { err: error.code() });
-            let path = txns[index].path().map(str::to_owned);
-            self.rejection = path.map(WriteRejection::Quota);
+            self.breach = Some(LimitBreach::Quota(Box::new(breach)));
             txns[index..].fill(error(ErrorCode::RuntimeInconsistency));
             txns[index] = error(ErrorCode::QuotaExceeded);
             failed = true;
@@ -577,28 +582,25 @@ impl TxnPreparer {
         path: &str,
         growth: UsageDelta,
     ) -> Result<(), ErrorCode> {
-        if !self.enforce_quota {
+        if !cx.limits.enforces_quotas {
             return Ok(());
         }
-        match self.quotas.check_hard_limits(cx.tree, path, growth) {
-            Err(ErrorCode::QuotaExceeded) => Err(self.reject(WriteRejection::Quota(path.into()))),
-            other => other,
-        }
-    }
-
-    /// Rejects a write that grows the tree if the memory limit is reached. Outstanding proposals are
-    /// not counted, because backpressure bounds their size.
-    fn check_memory(&mut self, cx: &PrepareContext<'_>) -> Result<(), ErrorCode> {
-        if cx.limits.is_memory_exhausted(cx.tree) {
-            Err(self.reject(WriteRejection::Limit(Limit::Memory)))
+        let Some(breach) = self.quotas.check_limits(cx.tree, path, growth)? else {
+            return Ok(());
+        };
+        let is_hard = breach.is_hard;
+        self.breach = Some(LimitBreach::Quota(Box::new(breach)));
+        if is_hard {
+            Err(ErrorCode::QuotaExceeded)
         } else {
             Ok(())
         }
     }
 
     #[cold]
-    fn reject(&mut self, rejection: WriteRejection) -> ErrorCode {
-        self.rejection.insert(rejection).error_code()
+    fn reject(&mut self, limit: Limit) -> ErrorCode {
+        self.breach = Some(LimitBreach::Limit(limit));
+        ErrorCode::BadArguments
     }
 
     #[inline]

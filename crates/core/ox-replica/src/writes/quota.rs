@@ -1,4 +1,4 @@
-//! Hard quotas, checked against the usage that the tree will have once all proposals are applied.
+//! Quotas, checked against the usage that the tree will have once all proposals are applied.
 //!
 //! Invariant: a quota that a proposal changes has an entry here until that proposal is applied, and
 //! the entry equals what the tree will hold then. The result of a write therefore does not depend
@@ -8,14 +8,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ox_proto::{ErrorCode, Zxid, path};
-use ox_tree::{DataTree, QuotaNode, QuotaState, QuotaValue, StatsTrack};
+use ox_tree::{DataTree, QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack};
 
 use crate::writes::pending::PendingView;
 
 /// The quota changes made by unapplied proposals, keyed by the path that each quota applies to.
 #[derive(Debug, Default)]
 pub(crate) struct PendingQuotas {
-    is_enabled: bool,
     entries: BTreeMap<Box<str>, PendingQuotaEntry>,
     /// The quotas that each proposal changes, oldest first. Some were rolled back.
     changes: VecDeque<(Zxid, Box<str>)>,
@@ -77,14 +76,6 @@ pub(crate) struct ZnodeChange<'a> {
 }
 
 impl PendingQuotas {
-    /// Creates an empty tracker, which does nothing unless quotas are enforced.
-    pub(crate) fn new(is_enabled: bool) -> Self {
-        Self {
-            is_enabled,
-            ..Self::default()
-        }
-    }
-
     /// Starts a proposal, whose changes can be undone with [`roll_back`](Self::roll_back).
     #[inline]
     pub(crate) fn begin_proposal(&mut self) {
@@ -125,48 +116,49 @@ impl PendingQuotas {
         }
     }
 
-    /// Checks a write against the hard quota limits.
+    /// Returns the quota limit that a write would exceed.
     ///
-    /// In a multi, a write sometimes exceeds a limit only because of earlier operations. Later
+    /// In a multi, a write sometimes exceeds a hard limit only because of earlier operations. Later
     /// operations may still free the space, so that case is decided by
     /// [`first_deferred_breach`](Self::first_deferred_breach).
     ///
     /// # Errors
-    /// Returns `QuotaExceeded` if a limit is exceeded, or `MarshallingError` if the limits cannot
-    /// be parsed.
-    pub(crate) fn check_hard_limits(
+    /// Returns `MarshallingError` if the limits cannot be parsed.
+    pub(crate) fn check_limits(
         &mut self,
         tree: &DataTree,
         path: &str,
         growth: UsageDelta,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<Option<QuotaBreach>, ErrorCode> {
         let UsageDelta { count, bytes } = growth;
         if self.entries.is_empty() {
-            return tree.check_quota(path, bytes, count);
+            return tree.quota_breach(path, bytes, count);
         }
         let Some((governed, state)) = self.find_applicable_quota(tree, path) else {
-            return Ok(());
+            return Ok(None);
         };
-        let allowed = state.check_hard_limits(governed, bytes, count);
-        if allowed == Err(ErrorCode::QuotaExceeded)
+        let breach = state.find_breach(governed, bytes, count)?;
+        if breach.as_ref().is_some_and(|breach| breach.is_hard)
             && let Some(replaced) = self.undo.get(governed)
         {
             let before = replaced.map_or_else(|| tree.quota_state(governed), |entry| entry.state);
-            before.check_hard_limits(governed, bytes, count)?;
-            self.overdrafts.push(DeferredQuotaBreach {
-                operation: self.operation,
-                governed: governed.into(),
-                growth,
-            });
-            return Ok(());
+            let alone = before.find_breach(governed, bytes, count)?;
+            if !alone.is_some_and(|breach| breach.is_hard) {
+                self.overdrafts.push(DeferredQuotaBreach {
+                    operation: self.operation,
+                    governed: governed.into(),
+                    growth,
+                });
+                return Ok(None);
+            }
         }
-        allowed
+        Ok(breach)
     }
 
-    /// Returns the index of the first operation in a multi that exceeded a quota, considering only
-    /// quotas that are still exceeded after the whole multi.
-    pub(crate) fn first_deferred_breach(&self, tree: &DataTree) -> Option<usize> {
-        let remains = |overdraft: &&DeferredQuotaBreach| {
+    /// Returns the index of the first operation in a multi that exceeded a hard limit, and the breach.
+    /// It considers only limits that are still exceeded after the whole multi.
+    pub(crate) fn first_deferred_breach(&self, tree: &DataTree) -> Option<(usize, QuotaBreach)> {
+        self.overdrafts.iter().find_map(|overdraft| {
             let UsageDelta { count, bytes } = overdraft.growth;
             let mut state = self.quota_state(tree, &overdraft.governed);
             // Repeat the check as if this operation had been the last one.
@@ -174,15 +166,17 @@ impl PendingQuotas {
                 let (count, bytes) = (-count, -bytes);
                 UsageDelta { count, bytes }.add_to_usage(usage);
             }
-            state
-                .check_hard_limits(&overdraft.governed, bytes, count)
-                .is_err()
-        };
-        Some(self.overdrafts.iter().find(remains)?.operation)
+            // A multi cannot write unparsable limits.
+            let breach = state
+                .find_breach(&overdraft.governed, bytes, count)
+                .ok()??;
+            breach.is_hard.then_some((overdraft.operation, breach))
+        })
     }
 
     /// Updates the pending quotas for a znode change. The calculation is the same one that the data
-    /// tree performs when it applies the change.
+    /// tree performs when it applies the change. It also runs while quotas are not enforced, because a
+    /// reload can change that between two proposals.
     #[inline]
     pub(crate) fn record_change(
         &mut self,
@@ -190,7 +184,8 @@ impl PendingQuotas {
         pending: &mut PendingView,
         change: ZnodeChange<'_>,
     ) {
-        if self.is_enabled {
+        let has_quotas = tree.has_quotas() || !self.entries.is_empty();
+        if has_quotas || change.path.starts_with(path::QUOTA_PATH) {
             self.on_quota_znode_changed(tree, pending, change);
             self.update_usage(tree, pending, change);
         }

@@ -34,7 +34,6 @@ const HASH_SEED: u64 = 1;
 
 pub(crate) fn test_settings() -> CoreSettings {
     CoreSettings {
-        enforce_quota: true,
         auth: AuthSettings {
             digest: Some(DigestAlgorithm::Sha1),
             ..AuthSettings::default()
@@ -129,6 +128,7 @@ impl TestServer {
             digests: DigestLog::default(),
         };
         let mut database = Database::new(state, HASH_SEED);
+        database.limits.enforces_quotas = true;
         let now = CurrentTime {
             monotonic_ms: MonotonicMs(0),
             wall_ms: WallMs(1_700_000_000_000),

@@ -161,6 +161,7 @@ impl StandaloneServer {
             digests: DigestLog::default(),
         };
         let mut database = Database::new(state, HASH_SEED);
+        database.limits.enforces_quotas = true;
         let now = CurrentTime {
             monotonic_ms: MonotonicMs::START,
             wall_ms: WallMs(1_700_000_000_000),
@@ -288,7 +289,6 @@ fn auth_settings() -> AuthSettings {
 
 fn server_settings() -> CoreSettings {
     CoreSettings {
-        enforce_quota: true,
         reconfig_enabled: true,
         max_record: MAX_RECORD_BYTES,
         auth: auth_settings(),

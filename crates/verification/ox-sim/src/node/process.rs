@@ -68,7 +68,6 @@ pub(super) fn core_settings(env: &SimEnv, node_index: NodeIndex) -> CoreSettings
     let extensions = || ClickHouseExtensions::new(MAX_FRAME_BYTES, None);
     let tree = super::tree_options(&env.setup);
     CoreSettings {
-        enforce_quota: !env.setup.preset.is_full(),
         clickhouse: env.setup.server(node_index).clickhouse.then(extensions),
         max_session_timeout_ms: i32::try_from(40 * tick).expect("short"),
         reconfig_enabled: env.setup.reconfig,

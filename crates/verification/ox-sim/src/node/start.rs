@@ -133,6 +133,7 @@ impl SimNode {
         });
         let last = state.tree.last_zxid();
         let mut database = Database::new(state, HASH_SEED);
+        database.limits.enforces_quotas = !env.setup.preset.is_full();
         if env.setup.low_limits {
             database.steps = LOW_STEP_LIMITS;
         }

@@ -157,3 +157,51 @@ proptest! {
         prop_assert_eq!(collect_replies(requests.chunks(batch)), collect_replies(requests.chunks(1)));
     }
 }
+
+#[test]
+fn enforcement_counts_writes_that_were_proposed_before_it_began() {
+    let mut server = TestServer::new();
+    server.database.limits.enforces_quotas = false;
+    server.connect(1);
+    server.send(1, &quota_setup_requests());
+    server.send(
+        1,
+        &["/q/a", "/q/b"].map(|path| create_request_with_data(path, "")),
+    );
+    server.database.limits.enforces_quotas = true;
+    server.send(1, &[create_request_with_data("/q/c", "")]);
+    server.flush();
+    assert!(server.database.tree.get_node("/q/b").is_some());
+    assert!(server.database.tree.get_node("/q/c").is_none());
+    let (breach, writes) = server.database.quota_breaches.take().remove(0);
+    assert_eq!((breach.current, breach.limit, writes), (4, 3, 1));
+}
+
+#[test]
+fn quota_znodes_above_the_memory_limit_are_bounded() {
+    let mut server = TestServer::new();
+    server.connect(1);
+    server.database.limits.memory_bytes = Some(1);
+    let large = create_request_with_data("/zookeeper/quota/large", &"x".repeat(2000));
+    server.send(1, &[large, create_request("/zookeeper/quotas")]);
+    server.flush();
+    assert_eq!(
+        server
+            .database
+            .tree
+            .compute_subtree_usage("/zookeeper")
+            .count,
+        3
+    );
+    for batch in 0..50 {
+        let paths = (0..100).map(|number| format!("/zookeeper/quota/{batch}-{number}"));
+        server.send(1, &Vec::from_iter(paths.map(|path| create_request(&path))));
+        server.flush();
+    }
+    let count = server
+        .database
+        .tree
+        .compute_subtree_usage("/zookeeper/quota")
+        .count;
+    assert!((4096..4200).contains(&count), "{count}");
+}
