@@ -1,9 +1,12 @@
 //! `requestRate.<any>=<requests per second> <user or path>`: rate limits per user or subtree. This
 //! is an Oxkeeper extension.
 
+use std::fmt;
 use std::net::IpAddr;
+use std::str::FromStr;
 
 use ox_proto::path;
+use ox_tree::acl::is_ip_id;
 
 use super::keys;
 use super::reader::{ConfigReader, RawSetting};
@@ -28,6 +31,8 @@ pub struct RequestRate {
 pub enum RateScope {
     /// Requests for this znode or its descendants.
     Subtree(String),
+    /// Requests from this address or range, written as in an `ip` ACL.
+    Addresses(String),
     /// Requests from clients with this identity.
     User {
         /// The authentication scheme, such as `digest`.
@@ -40,19 +45,22 @@ pub enum RateScope {
 pub(crate) fn read(reader: &mut ConfigReader) -> Vec<RequestRate> {
     let mut rates = Vec::new();
     for (key, RawSetting { value, origin }) in reader.read_family(&[keys::ANY_REQUEST_RATE]) {
-        match parse(&value) {
-            Some(rate) => {
-                if let Some(text) = describe_ineffective_scope(&rate.scope) {
-                    reader.report_warning(origin, &key, text);
-                }
-                rates.push(rate);
-            }
-            None => reader.report_error(
+        let Some(rate) = parse(&value) else {
+            reader.report_error(
                 origin,
                 &key,
                 format!("\"{value}\" is not a valid rate limit"),
                 "requests per second and a user or path, such as 100 digest:bob, or 500 /app",
-            ),
+            );
+            continue;
+        };
+        let warning = describe_ineffective_scope(&rate.scope);
+        // The status lists the rules, and an invalid identity may contain a password.
+        if warning.is_none() || matches!(rate.scope, RateScope::Subtree(_)) {
+            rates.push(rate);
+        }
+        if let Some(text) = warning {
+            reader.report_warning(origin, &key, text);
         }
     }
     rates
@@ -60,24 +68,48 @@ pub(crate) fn read(reader: &mut ConfigReader) -> Vec<RequestRate> {
 
 fn parse(value: &str) -> Option<RequestRate> {
     let (number, scope) = value.trim().split_once(char::is_whitespace)?;
-    let scope = scope.trim();
-    let of = match scope.split_once(':') {
-        _ if path::is_valid(scope) => RateScope::Subtree(scope.to_owned()),
-        Some(("ip", name)) => RateScope::User {
-            scheme: "ip".to_owned(),
-            name: normalize_address(name).unwrap_or_else(|| name.to_owned()),
-        },
+    Some(RequestRate {
+        per_second: number.parse().ok().filter(|&rate| rate > 0)?,
+        scope: parse_scope(scope.trim())?,
+    })
+}
+
+fn parse_scope(text: &str) -> Option<RateScope> {
+    Some(match text.split_once(':') {
+        _ if path::is_valid(text) => RateScope::Subtree(text.to_owned()),
+        Some(("ip", range)) => {
+            RateScope::Addresses(normalize_address(range).unwrap_or_else(|| range.to_owned()))
+        }
         Some((scheme, name)) if !scheme.is_empty() && !scheme.starts_with('/') => RateScope::User {
             scheme: scheme.to_owned(),
             name: name.to_owned(),
         },
         _ => return None,
-    };
-    let per_second = number.parse().ok().filter(|&rate| rate > 0)?;
-    Some(RequestRate {
-        per_second,
-        scope: of,
     })
+}
+
+/// Parses a scope that can match as intended. An error does not repeat the text, which may contain a
+/// password.
+impl FromStr for RateScope {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let scope = parse_scope(text).ok_or(
+            "expected a path without a trailing slash, a user or an address range, such as /app, \
+             digest:bob or ip:10.0.0.0/24",
+        )?;
+        describe_ineffective_scope(&scope).map_or(Ok(scope), Err)
+    }
+}
+
+impl fmt::Display for RateScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Subtree(path) => f.write_str(path),
+            Self::Addresses(range) => write!(f, "ip:{range}"),
+            Self::User { scheme, name } => write!(f, "{scheme}:{name}"),
+        }
+    }
 }
 
 /// Returns an address as it appears in a client's `ip` identity, which is in Java's format.
@@ -95,13 +127,6 @@ fn normalize_address(text: &str) -> Option<String> {
     })
 }
 
-/// Returns whether `text` is the leading groups of an IPv6 identity. An identity also matches a rule
-/// that ends at one of its colons.
-fn is_ipv6_prefix(text: &str) -> bool {
-    let padded = normalize_address(&format!("{text}::"));
-    padded.is_some_and(|address| address.starts_with(&format!("{text}:")))
-}
-
 /// Returns a warning if the scope cannot match as intended. It omits the name, which may contain a
 /// password.
 fn describe_ineffective_scope(scope: &RateScope) -> Option<String> {
@@ -111,12 +136,13 @@ fn describe_ineffective_scope(scope: &RateScope) -> Option<String> {
                         path such as /app includes its descendants";
             return path.contains('*').then(|| text.to_owned());
         }
+        RateScope::Addresses(range) => ("ip", range.as_str()),
         RateScope::User { scheme, name } => (scheme.as_str(), name.as_str()),
     };
     let hash = name.split_once(':').map(|(_, hash)| hash);
     let advice = match scheme {
-        "ip" if normalize_address(name).is_none() && !is_ipv6_prefix(name) => {
-            "use one IP address, such as ip:10.0.0.7, not a range, a host name or a port"
+        "ip" if !is_ip_id(name) => {
+            "use an IP address or a range, such as ip:10.0.0.0/24, not a host name or a port"
         }
         "digest" if hash.is_some_and(|hash| hash.len() < MIN_DIGEST_HASH_LEN) => {
             "use the user name without a password, such as digest:bob"

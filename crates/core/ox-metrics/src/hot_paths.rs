@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use ox_proto::OpCode;
 use ox_replica::ClientRequest;
 use parking_lot::Mutex;
 
@@ -60,12 +61,24 @@ impl RequestSampler {
         sampler
     }
 
-    /// Records the request in `paths` if it is selected for sampling.
+    /// Records the request in `paths` if it is selected for sampling. Each operation of a multi or a
+    /// multiRead counts as a request.
     #[inline]
     pub fn sample_request(&mut self, request: &ClientRequest, paths: &HotPaths) {
-        if self.should_sample() {
+        if matches!(request.op, OpCode::Multi | OpCode::MultiRead) {
+            self.sample_operations(request, paths);
+        } else if self.should_sample() {
             paths.record_request(request.work.path());
         }
+    }
+
+    #[inline(never)]
+    fn sample_operations(&mut self, request: &ClientRequest, paths: &HotPaths) {
+        request.work.for_each_operation(|operation| {
+            if self.should_sample() {
+                paths.record_request(Some(operation.path));
+            }
+        });
     }
 
     #[inline]

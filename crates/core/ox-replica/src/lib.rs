@@ -57,7 +57,7 @@ pub use protocol::denial::Denial;
 pub use protocol::failure::{FailureDetail, RequestFailure};
 pub use protocol::reply::frame_body_len;
 pub use protocol::request::{
-    ClientRequest, ClosingRejection, RequestPayload, RequestRejection, ResponseInfo,
+    ClientRequest, ClosingRejection, Operation, RequestPayload, RequestRejection, ResponseInfo,
 };
 pub use protocol::short_path::ShortPath;
 pub use reads::context::{DatabaseAccess, ReadContext};

@@ -26,6 +26,7 @@ use crate::security::SecurityContext;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
 use crate::throttle::ServerThrottles;
+use crate::throttle::rates::RateRules;
 use crate::tree_growth::GrowthTrigger;
 
 /// The state that is shared between the components of a server.
@@ -76,6 +77,11 @@ impl ServerContext {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns this server's request rate rules.
+    pub fn rate_rules(&self) -> &RateRules {
+        &self.throttles.rules
     }
 
     /// Records an administrative operation in the audit log, if that is enabled.

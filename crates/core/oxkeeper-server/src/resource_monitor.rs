@@ -87,6 +87,9 @@ fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThr
             }
         }
         log.log_changes(context);
+        log.log_quota_breaches(context);
+        let rules = &context.throttles.rules;
+        rules.remove_expired(context.clock.elapsed_micros());
         let database = context.storage.database.read();
         context.metrics.namespaces.remove_deleted(&database.tree);
         due = Instant::now() + MONITOR_INTERVAL;
@@ -112,9 +115,22 @@ struct ResourceLog {
     alarms: Vec<Alarm>,
     rejections: LimitRejections,
     limiter: LogRateLimiter,
+    quota_limiter: LogRateLimiter,
 }
 
 impl ResourceLog {
+    fn log_quota_breaches(&self, context: &ServerContext) {
+        let database = &context.storage.database;
+        if database.read().quota_breaches.is_empty() || self.quota_limiter.record_event().is_none()
+        {
+            return;
+        }
+        let breaches = database.write().quota_breaches.take();
+        for (breach, writes) in breaches {
+            tracing::warn!(writes, "{breach}");
+        }
+    }
+
     fn log_changes(&mut self, context: &ServerContext) {
         let (events, status) = (&context.events, &context.resource_status());
         for alarm in Alarm::ALL {

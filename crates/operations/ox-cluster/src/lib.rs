@@ -9,6 +9,7 @@ mod status;
 pub mod survey;
 pub mod tables;
 pub mod target;
+mod throttle;
 mod timeline;
 
 use std::io::Write as _;
@@ -27,6 +28,7 @@ use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
 use ox_txnlog::CallerError;
 
 use target::{Target, TargetArgs};
+use throttle::ThrottleArgs;
 
 pub use events::{fetch_refusals, fetch_session_clients};
 pub use path_users::describe_path_users;
@@ -76,7 +78,7 @@ pub enum ClusterCommand {
         #[arg(long, value_name = "TIME|DURATION", value_parser = ox_toolkit::time::parse_since)]
         since: Option<i64>,
     },
-    /// Show the busiest clients, hosts and paths, and the largest subtrees
+    /// Show the busiest clients, hosts, users, paths and subtrees, and the largest subtrees
     Top(TargetArgs),
     /// Show the holders of a lock or semaphore, and the waiters in order
     Locks {
@@ -105,6 +107,11 @@ pub enum ClusterCommand {
         #[arg(long, value_name = "ID")]
         to: Option<i64>,
     },
+    /// Limit the request rate of a subtree, user or address range on all members, for a time
+    ///
+    /// The rule is kept in memory, so a member loses it when it restarts. Repeating the command replaces
+    /// the rule for the same TARGET. Exits with 3 if a member has not applied the change.
+    Throttle(ThrottleArgs),
 }
 
 /// What a command prints, and its exit code.
@@ -131,6 +138,9 @@ impl Outcome {
 pub fn run(command: &ClusterCommand) -> ExitCode {
     let (ClusterCommand::Status(arguments)
     | ClusterCommand::Top(arguments)
+    | ClusterCommand::Throttle(ThrottleArgs {
+        member: arguments, ..
+    })
     | ClusterCommand::Sessions {
         target: arguments, ..
     }
@@ -233,6 +243,7 @@ async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, Ca
             };
             Outcome::new(text, format_json(&new), &[])
         }
+        ClusterCommand::Throttle(arguments) => throttle::run(arguments, &target).await?,
     })
 }
 

@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 
-use ox_admin::cluster::{ClusterStatus, LockQueue, MemberStatus, Recipe, SessionList, TopReport};
+use ox_admin::cluster::{
+    ClusterStatus, LockQueue, MemberStatus, RateRule, Recipe, SessionList, TopReport,
+};
 use ox_command::text::escape_for_display;
 use ox_toolkit::time::format_local_time;
 
@@ -54,6 +56,10 @@ pub fn format_status(status: &ClusterStatus) -> String {
     ];
     let mut text = format_table(heads, status.members.iter().map(row));
     text.push('\n');
+    if !status.rate_rules.is_empty() {
+        text += &format_rules(&status.rate_rules);
+        text.push('\n');
+    }
     if let Some(election) = &status.last_election {
         let (time, age) = (
             format_local_time(election.time_ms),
@@ -93,6 +99,32 @@ pub fn format_status(status: &ClusterStatus) -> String {
                  superuser's credentials.\n";
     }
     text
+}
+
+fn format_rules(rules: &[RateRule]) -> String {
+    let rows = rules.iter().map(|rule| {
+        let missing = rule.missing_on.iter().map(i64::to_string);
+        let unknown = rule.unknown_on.iter().map(|id| format!("{id} (unknown)"));
+        let members = Vec::from_iter(missing.chain(unknown)).join(", ");
+        [
+            rule.target.clone(),
+            rule.per_second.to_string(),
+            rule.expires_in_ms
+                .map_or("zoo.cfg".to_owned(), format_duration),
+            rule.delayed.to_string(),
+            rule.refused.to_string(),
+            optional(Some(members).filter(|members| !members.is_empty())),
+        ]
+    });
+    let heads = [
+        "RATE RULE",
+        "REQUESTS/S",
+        "REMAINING",
+        "DELAYED",
+        "REFUSED",
+        "MISSING ON",
+    ];
+    format_table(heads, rows)
 }
 
 pub(super) fn format_sessions(list: &SessionList) -> String {
@@ -194,6 +226,26 @@ pub(super) fn format_top(top: &TopReport) -> String {
             format_bytes(it.bytes),
         ]
     });
+    let users = top.users.iter().flatten().map(|user| {
+        [
+            optional(user.user.as_ref()),
+            user.connections.to_string(),
+            format!("{:.0}", user.requests_per_second),
+            format_bytes(user.bytes_per_second),
+        ]
+    });
+    let busy_subtrees = top.busy_subtrees.iter().map(|subtree| {
+        [
+            subtree.path.clone(),
+            format!("{:.0}", subtree.operations_per_second),
+            format_bytes(subtree.received_bytes_per_second),
+        ]
+    });
+    let totals_note = String::from_iter(
+        top.without_totals
+            .iter()
+            .map(|id| format!("The last two tables omit member {id}, which runs Oxkeeper 0.8.\n")),
+    );
     let heads = [
         "SESSION",
         "CLIENT",
@@ -210,6 +262,11 @@ pub(super) fn format_top(top: &TopReport) -> String {
         format_table(["HOST", "CONNS", "REQUESTS/S", "BYTES/S", "CLOSED"], hosts),
         format_table(["PATH", "RECENT REQUESTS"], paths) + path_note,
         format_table(["SUBTREE", "ZNODES", "SIZE"], subtrees),
+        format_table(["USER", "CONNS", "REQUESTS/S", "BYTES/S"], users),
+        format_table(
+            ["BUSY SUBTREE", "OPERATIONS/S", "RECEIVED/S"],
+            busy_subtrees,
+        ) + &totals_note,
     ]
     .join("\n")
 }
@@ -269,7 +326,7 @@ fn format_age(since_ms: i64) -> String {
     format_duration(now.saturating_sub(since_ms).max(0))
 }
 
-fn format_duration(millis: i64) -> String {
+pub(super) fn format_duration(millis: i64) -> String {
     match millis / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ 120..7200 => format!("{} min", seconds / 60),

@@ -123,13 +123,11 @@ fn rate_limit_addresses_are_normalized() {
         ("fe80::1%eth0", "fe80:0:0:0:0:0:0:1"),
         ("::ffff:10.0.0.7", "10.0.0.7"),
         ("/10.0.0.7", "10.0.0.7"),
-        ("2001:db8", "2001:db8"),
+        ("10.0.0.0/8", "10.0.0.0/8"),
+        ("2001:db8::/32", "2001:db8::/32"),
     ] {
         let start = minimal_fixture(&format!("requestRate.a=5 ip:{address}\n"));
-        let expected = RateScope::User {
-            scheme: "ip".into(),
-            name: identity.into(),
-        };
+        let expected = RateScope::Addresses(identity.into());
         assert_eq!(start.expect_config().throttles.rates[0].scope, expected);
         assert_warnings(&start, &[]);
     }
@@ -139,7 +137,7 @@ fn rate_limit_addresses_are_normalized() {
 fn only_rate_limits_that_cannot_match_get_a_warning() {
     for (scopes, count) in [
         (
-            "ip:10.0.0.0/8 ip:10.0.0.7:5 ip:[::1]:5 ip:zk1 ip: 10.0.0.7:5",
+            "ip:10.0.0.0/33 ip:2001:db8 ip:10.0.0.7:5 ip:[::1]:5 ip:zk1 ip: 10.0.0.7:5",
             1,
         ),
         ("user:bob world:anyone digest:* digest:bob:secret /app/*", 1),
@@ -150,6 +148,7 @@ fn only_rate_limits_that_cannot_match_get_a_warning() {
             let warnings = minimal_fixture(&format!("requestRate.a=5 {scope}\n")).load_warnings();
             assert_eq!(warnings.len(), count, "{scope}: {warnings:?}");
             assert!(!warnings.concat().contains("secret"));
+            assert_eq!(scope.parse::<RateScope>().is_ok(), count == 0, "{scope}");
         }
     }
 }

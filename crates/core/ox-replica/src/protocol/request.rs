@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ox_jute::{DecodeError, Decoder};
 use ox_proto::clickhouse::{ExtendedWrite, WriteOp};
-use ox_proto::{ErrorCode, Id, OpCode, Request, WatchChange, WriteOperation, Xid};
+use ox_proto::{
+    ErrorCode, Id, MultiOp, OpCode, ReadOperation, Request, WatchChange, WriteOperation, Xid,
+};
 
 use crate::protocol::clickhouse::ClickHouseRead;
 
@@ -45,6 +47,15 @@ pub enum RequestPayload {
     Refused(RequestRejection),
     /// A read that uses ClickHouse's extensions.
     ClickHouseRead(Box<ClickHouseRead>),
+}
+
+/// A request's access to one path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Operation<'a> {
+    /// The path as the client has sent it, which may be invalid.
+    pub path: &'a str,
+    /// Whether the operation deletes znodes.
+    pub is_delete: bool,
 }
 
 /// The response to a rejected request, which can be built without reading the tree.
@@ -165,6 +176,47 @@ impl RequestPayload {
             Self::Request(request) => request.path(),
             Self::ClickHouseRead(read) => read.path(),
             Self::Undecodable(_) | Self::Refused(_) => None,
+        }
+    }
+
+    /// Passes each operation that has a path to `visit`: those of a multi or multiRead, or the request
+    /// itself.
+    pub fn for_each_operation<'a>(&'a self, mut visit: impl FnMut(Operation<'a>)) {
+        let mut add = |path, is_delete| visit(Operation { path, is_delete });
+        match self {
+            Self::Request(
+                Request::Write(WriteOperation::Multi(ops))
+                | Request::Read(ReadOperation::MultiRead(ops)),
+            ) => {
+                for op in ops {
+                    add(op.path(), matches!(op, MultiOp::Delete(_)));
+                }
+            }
+            Self::Request(Request::Write(WriteOperation::Extended(write))) => {
+                for op in write.ops() {
+                    let is_delete = matches!(
+                        op,
+                        WriteOp::Standard(MultiOp::Delete(_))
+                            | WriteOp::RemoveRecursive(_)
+                            | WriteOp::TryRemove(_)
+                    );
+                    add(op.path(), is_delete);
+                }
+            }
+            Self::ClickHouseRead(read) => {
+                for op in read.request.ops() {
+                    add(op.path(), false);
+                }
+            }
+            Self::Request(request) => {
+                if let Some(path) = request.path() {
+                    add(
+                        path,
+                        matches!(request, Request::Write(WriteOperation::Delete(_))),
+                    );
+                }
+            }
+            Self::Undecodable(_) | Self::Refused(_) => {}
         }
     }
 

@@ -382,8 +382,14 @@ impl ClientConnection {
             let mut database = context.storage.database.write();
             database.set_client_identities(client.id, Arc::clone(protocol.identities()));
         }
+        let load = &context.diagnostics.subtree_load;
+        if load.is_sampled() {
+            load.record(protocol.newest_requests(waiting));
+        }
         self.reject_unauthorized_reconfigs(waiting);
-        self.apply_rate_limits(waiting);
+        if !self.context.throttles.rules.is_empty() {
+            self.apply_rate_limits(waiting);
+        }
         if self.context.clients.request_filter.get().is_some() {
             self.filter_requests(waiting);
         }

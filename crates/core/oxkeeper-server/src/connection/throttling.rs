@@ -57,26 +57,33 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// Applies the per-user and per-subtree rate limits to newly received requests, skipping the
-    /// first `already_checked` requests. A request is rejected if the required delay would make its
-    /// client time out.
+    /// Applies the rate rules to newly received requests, skipping the first `already_checked`
+    /// requests. A request is rejected if the required delay would make its client time out.
+    #[inline(never)]
     pub(super) fn apply_rate_limits(&mut self, already_checked: usize) {
-        let Some(rates) = self.context.throttles.rates() else {
-            return;
-        };
+        let rules = &self.context.throttles.rules;
         let longest = i64::from(self.client.timeout_ms()) * 1000 / 3;
         let now = self.context.clock.elapsed_micros();
+        let (mut due, mut is_restoring) = (self.due, false);
         for request in self.protocol.queued_requests_after(already_checked) {
-            if matches!(request.op, OpCode::Ping | OpCode::CloseSession) {
+            is_restoring |= restores_client_state(request.op);
+            if !may_be_throttled(request) {
                 continue;
             }
-            match rates.try_admit_request(&request.ids, request.work.path(), now, longest) {
-                Some(wait) => self.due = self.due.max(now + wait),
+            let mut operations = Vec::new();
+            let work = &request.work;
+            work.for_each_operation(|operation| operations.push(operation));
+            match rules.try_admit(&request.ids, &operations, now, longest) {
+                Some(wait) => due = due.max(now + wait),
                 None => {
                     request.work = throttled_error_payload();
                     self.context.metrics.throttled_ops.add(1);
                 }
             }
+        }
+        // A wait holds all queued requests. These have been charged, so later ones wait instead.
+        if !is_restoring {
+            self.due = due;
         }
     }
 
@@ -216,8 +223,7 @@ impl ClientConnection {
         let now = self.context.clock.elapsed_micros();
         let longest = i64::try_from(longest.as_micros()).unwrap_or(i64::MAX);
         for request in requests {
-            let may_be_refused = !matches!(request.op, OpCode::Ping | OpCode::CloseSession);
-            if may_be_refused && now - request.received > longest {
+            if may_be_throttled(request) && now - request.received > longest {
                 request.work = throttled_error_payload();
                 self.context.metrics.throttled_ops.add(1);
             }
@@ -240,6 +246,21 @@ impl ClientConnection {
             )
         })
     }
+}
+
+/// Returns whether a client sends `op` to restore its identities or watches after a reconnection.
+/// Clients do not repeat such a request if it fails.
+fn restores_client_state(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::SetWatches | OpCode::SetWatches2 | OpCode::Auth | OpCode::Sasl
+    )
+}
+
+fn may_be_throttled(request: &ClientRequest) -> bool {
+    let is_answered = matches!(request.work, RequestPayload::Refused(_));
+    let is_for_session = matches!(request.op, OpCode::Ping | OpCode::CloseSession);
+    !is_answered && !is_for_session && !restores_client_state(request.op)
 }
 
 fn throttled_error_payload() -> RequestPayload {

@@ -25,6 +25,7 @@ pub use crate::clock::{ServerClock, wall_ms};
 pub use crate::context::ServerContext;
 pub use crate::control::{ControlEndpoint, ControlRequest};
 pub use crate::diagnostics::RequestDiagnostics;
+pub use crate::diagnostics::subtree_load::{LoadCounts, LoadSample, SubtreeLoad};
 pub use crate::handler::HandlerSlot;
 pub use crate::link_traffic::{LinkTrafficStats, ObserverReport};
 pub use crate::listen::{
@@ -39,6 +40,7 @@ pub use crate::status::{ServerStatus, StatusCell};
 pub use crate::storage::ServerStorage;
 pub use crate::storage::last_copy::describe_saved_tree;
 pub use crate::storage::snapshot::take_snapshot;
+pub use crate::throttle::rates::{RateRules, RuleReport, TemporaryLimit, TooManyRules};
 pub use core_handle::CoreHandle;
 pub use local_session::RequestError;
 pub use ox_zab::TransferError;

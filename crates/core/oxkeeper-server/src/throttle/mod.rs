@@ -6,15 +6,14 @@ pub(crate) mod requests;
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use ox_config::ThrottleSettings;
 use ox_replica::{AdmissionLimits, AdmittedRequests, Intake, LargeRequestLimiter, Submission};
-use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
+use parking_lot::RwLock;
 
 use connections::ConnectionThrottle;
-use rates::RequestRateLimiters;
+use rates::RateRules;
 use requests::RequestThrottle;
 
 /// All throttles of a server. The optional ones are `None` unless they are configured.
@@ -23,9 +22,7 @@ pub(crate) struct ServerThrottles {
     pub(crate) connections: RwLock<Option<ConnectionThrottle>>,
     pub(crate) requests: Option<RequestThrottle>,
     pub(crate) large_requests: Option<Arc<LargeRequestLimiter>>,
-    rates: RwLock<Option<RequestRateLimiters>>,
-    /// Whether there are rate limits. It spares other servers a lock per socket read.
-    has_rates: AtomicBool,
+    pub(crate) rules: RateRules,
 }
 
 impl ServerThrottles {
@@ -38,8 +35,7 @@ impl ServerThrottles {
             large_requests: settings
                 .large_requests
                 .map(|large| LargeRequestLimiter::new(large.threshold, large.max_bytes)),
-            has_rates: AtomicBool::new(!settings.rates.is_empty()),
-            rates: RwLock::new(RequestRateLimiters::new(settings.rates)),
+            rules: RateRules::new(&settings.rates),
         }
     }
 
@@ -49,20 +45,7 @@ impl ServerThrottles {
             let settings = new.connections.clone();
             *self.connections.write() = settings.map(|it| ConnectionThrottle::new(it, 0));
         }
-        if old.rates != new.rates {
-            *self.rates.write() = RequestRateLimiters::new(new.rates.clone());
-            self.has_rates
-                .store(!new.rates.is_empty(), Ordering::Relaxed);
-        }
-    }
-
-    /// Returns the rate limits, if there are any.
-    #[inline]
-    pub(crate) fn rates(&self) -> Option<MappedRwLockReadGuard<'_, RequestRateLimiters>> {
-        if !self.has_rates.load(Ordering::Relaxed) {
-            return None;
-        }
-        RwLockReadGuard::try_map(self.rates.read(), Option::as_ref).ok()
+        self.rules.set_configured(&new.rates);
     }
 
     /// Releases the request throttle permits of requests that the core has completed.

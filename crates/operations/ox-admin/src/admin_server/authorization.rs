@@ -8,11 +8,12 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use ox_config::{CommandAccess, keys};
 use ox_proto::{Acl, Id, path};
 use ox_server::service::ServerContext;
+use ox_tree::acl::is_superuser;
 
 use super::AdminServer;
 use super::command::Command;
 use super::error::CommandError;
-use crate::caller::{RequestCredentials, is_superuser};
+use crate::caller::RequestCredentials;
 use crate::http::RemoteClient;
 
 /// Returns an error unless the `Authorization` header authenticates an identity that may run

@@ -19,6 +19,7 @@ use ox_replica::{ClientRequest, Database, ReadContext, RequestPayload};
 use ox_server::service::{CoreHandle, RequestError, ServerContext};
 use ox_session::ClientId;
 use ox_tree::DataTree;
+use ox_tree::acl::is_superuser;
 
 pub(crate) use credentials::RequestCredentials;
 pub(crate) use error::AdmissionError;
@@ -172,8 +173,4 @@ impl Caller {
         }
         true
     }
-}
-
-pub(crate) fn is_superuser(ids: &[Id]) -> bool {
-    ids.iter().any(|id| id.scheme == "super")
 }

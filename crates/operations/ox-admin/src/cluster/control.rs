@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use ox_proto::SessionId;
 use ox_replica::AuditClient;
-use ox_server::service::{AdminAuditEntry, ControlRequest};
+use ox_server::service::{AdminAuditEntry, ControlRequest, TemporaryLimit};
 use ox_session::ClientId;
+use ox_tree::acl::is_superuser;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -19,7 +20,6 @@ use super::events::EventQuery;
 use super::member::MemberRequest;
 use super::token::Proof;
 use super::{ClusterService, EncodedResult, MemberError, encode_outcome, encode_result};
-use crate::caller::is_superuser;
 
 /// The maximum number of entries in a list of sessions or lock contenders.
 const MAX_LIST_LEN: usize = 50_000;
@@ -66,6 +66,12 @@ pub enum Command {
     KillSession { session: i64 },
     /// Returns a [`NewLeader`].
     TransferLeader { to: Option<i64> },
+    /// Sets a temporary rate rule, or lifts it if there is no `limit`. Returns an
+    /// [`AppliedRule`](super::AppliedRule).
+    Throttle {
+        target: String,
+        limit: Option<TemporaryLimit>,
+    },
 }
 
 /// The result of `kill-session`.
@@ -112,7 +118,10 @@ impl Command {
 
     /// Returns whether the command changes the state of the ensemble.
     pub fn is_change(&self) -> bool {
-        matches!(self, Self::KillSession { .. } | Self::TransferLeader { .. })
+        matches!(
+            self,
+            Self::KillSession { .. } | Self::TransferLeader { .. } | Self::Throttle { .. }
+        )
     }
 
     /// Returns the audit log's operation name and target, if the command is audited.
@@ -132,6 +141,13 @@ impl Command {
                 Some(("killSession", Some(SessionId(*session).to_string())))
             }
             Self::TransferLeader { to } => Some(("transferLeader", to.map(|id| id.to_string()))),
+            Self::Throttle { target, limit } => {
+                let rule = limit.map_or(format!("off {target}"), |limit| {
+                    let seconds = limit.duration_ms / 1000;
+                    format!("{} {target} for {seconds}s", limit.per_second)
+                });
+                Some(("throttle", Some(rule)))
+            }
         }
     }
 }
@@ -264,6 +280,9 @@ impl ClusterService {
                 encode_result(self.kill_session(SessionId(*session)).await?)
             }
             Command::TransferLeader { to } => encode_result(self.transfer_leader(*to).await?),
+            Command::Throttle { target, limit } => {
+                encode_result(self.throttle(target, *limit).await?)
+            }
         })
     }
 

@@ -8,8 +8,8 @@ use ox_server::four_letter::{format_conf_response, format_cons_response, format_
 use ox_server::service::reports;
 use serde::{Deserialize, Serialize};
 
-use super::ClusterService;
 use super::member::MemberRequest;
+use super::{ClusterService, QuotaAudit};
 
 /// The number of connections above which they are not listed.
 const MAX_LISTED_CONNECTIONS: usize = 5000;
@@ -25,6 +25,7 @@ pub struct MemberDiagnostics {
     pub jute_max_buffer: Option<usize>,
     /// The members that the server read at startup, unless reconfiguration can change them.
     pub static_members: Option<String>,
+    pub quotas: Option<QuotaAudit>,
 }
 
 impl ClusterService {
@@ -63,6 +64,7 @@ impl ClusterService {
             id: self.own_id(),
             responses,
             jute_max_buffer: Some(context.config.limits.jute_max_buffer),
+            quotas: Some(QuotaAudit::collect(context)),
             static_members: fixed.map(|ensemble| ensemble.members.to_string()),
         }
     }

@@ -3,14 +3,15 @@
 //! Invariant: such a caller gets the membership only if it may read `/zookeeper/config`. Of each
 //! member it gets the health and what `srvr` reveals, and more only if the whitelist allows it. The
 //! files alarm is shown without the file's name, because the token may be among the lost files.
+//! Rate rules name paths and users, so no whitelist reveals them. Any client can test `enforceQuota`.
 
 use ox_proto::{Acl, Id, path};
 use ox_server::health::Problem;
 use ox_server::service::ServerContext;
+use ox_tree::acl::is_superuser;
 use serde::{Deserialize, Serialize};
 
 use super::MemberStatus;
-use crate::caller::is_superuser;
 
 /// Replaces the path of a lost file.
 const HIDDEN_FILE: &str = "a file that a restart needs is missing or damaged";
@@ -45,6 +46,7 @@ impl HiddenFields {
     pub(super) fn redact(self, mut member: MemberStatus) -> MemberStatus {
         let hides_divergence = self.digest && member.digest_agrees.take() == Some(false);
         let reported = std::mem::take(&mut member.problems);
+        member.rate_rules = None;
         if self.metrics {
             // A field that is not listed here is hidden.
             member = MemberStatus {
@@ -61,6 +63,7 @@ impl HiddenFields {
                 digest_agrees: member.digest_agrees,
                 connections: member.connections,
                 clock_offset_ms: member.clock_offset_ms,
+                enforces_quotas: member.enforces_quotas,
                 ..MemberStatus::default()
             };
         }

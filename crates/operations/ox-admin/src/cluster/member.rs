@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ox_proto::{ServerId, SessionId, path};
+use ox_server::service::TemporaryLimit;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventQuery, read_own_record};
@@ -55,6 +56,10 @@ pub enum MemberRequest {
     TransferLeader {
         to: Option<i64>,
     },
+    Throttle {
+        target: String,
+        limit: Option<TemporaryLimit>,
+    },
 }
 
 impl MemberRequest {
@@ -68,6 +73,7 @@ impl MemberRequest {
             | Self::PathUsers { .. }
             | Self::SessionClients
             | Self::SessionUsers { .. }
+            | Self::Throttle { .. }
             | Self::Diagnostics => QUERY_TIMEOUT,
             Self::Activity => SAMPLE_DURATION + QUERY_TIMEOUT,
             Self::CloseSession { .. } | Self::TransferLeader { .. } => CHANGE_TIMEOUT,
@@ -113,6 +119,9 @@ impl ClusterService {
                 encode_result(self.own_session_users(&sessions))
             }
             MemberRequest::Diagnostics => encode_result(self.own_diagnostics()),
+            MemberRequest::Throttle { target, limit } => {
+                encode_result(self.set_own_rule(&target, limit)?)
+            }
             MemberRequest::CloseSession { session } => {
                 let closed = self.core.close_session(SessionId(session)).await;
                 encode_result(closed.map_err(|error| error.to_string())?)

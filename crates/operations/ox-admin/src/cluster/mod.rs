@@ -18,12 +18,14 @@ pub(crate) mod locks;
 mod member;
 mod next_start;
 mod path_users;
+mod quota_audit;
 mod report;
 mod session_activity;
 mod session_users;
 pub(crate) mod sessions;
 mod status;
 mod status_json;
+mod throttle;
 mod token;
 mod top;
 pub(crate) mod watches;
@@ -53,12 +55,17 @@ pub use events::{
 pub use locks::{Contender, LockQueue, Recipe};
 pub use member::MemberRequest;
 pub use path_users::{PathUser, PathUsers};
+pub use quota_audit::{PathSample, QuotaAudit};
 pub use session_activity::{ClientDetails, ConnectionDetails, SessionActivity};
 pub use sessions::{SessionList, SessionSummary};
 pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
+pub use throttle::{AppliedRule, RateRule};
 pub use token::AdminToken;
 pub(crate) use token::TokenFile;
-pub use top::{ClientActivity, HostActivity, PathActivity, SubtreeSize, TopReport};
+pub use top::{
+    ClientActivity, HostActivity, PathActivity, SubtreeActivity, SubtreeSize, TopReport,
+    UserActivity,
+};
 
 /// How long a member may take to respond to a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);

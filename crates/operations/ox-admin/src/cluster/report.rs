@@ -172,6 +172,7 @@ impl ClusterService {
             ..ClusterStatus::default()
         };
         status.assess_as_member(results.iter().any(|(_, result)| result.is_err()));
+        note_quota_differences(&mut status);
         let records = results.iter().map(|(id, result)| {
             (
                 *id,
@@ -216,6 +217,8 @@ impl ClusterService {
         let sessions = connections.iter().filter_map(|it| it.session_id());
         status.connections = Some(sessions.count() as u64);
         status.memory_bytes = process::memory_used();
+        status.enforces_quotas = Some(context.current_config().quotas.enforce);
+        status.rate_rules = Some(context.rate_rules().report(context.clock.elapsed_micros()));
         self.report_addresses(&mut status);
         let health = ServerHealth::assess(context, &server, &self.tls_stores).await;
         status.problems = health.problems;
@@ -314,6 +317,20 @@ fn compare_clocks(reports: &mut MemberReports, asked: RangeInclusive<i64>) {
         let (median_ms, _) = measured[measured.len() / 2];
         for (offset_ms, status) in measured {
             status.clock_offset_ms = Some(offset_ms - median_ms);
+        }
+    }
+}
+
+/// Adds a note to each voter that would treat quotas differently if it became the leader.
+fn note_quota_differences(status: &mut ClusterStatus) {
+    let Some(of_leader) = status.enforces_quotas() else {
+        return;
+    };
+    for member in status.members.iter_mut().filter(|member| member.voter) {
+        if let Some(own) = member.enforces_quotas.filter(|own| *own != of_leader) {
+            member.notes.push(format!(
+                "has enforceQuota={own}, but the leader, whose setting applies, has {of_leader}"
+            ));
         }
     }
 }

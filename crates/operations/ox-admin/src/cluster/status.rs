@@ -4,10 +4,12 @@ use std::fmt;
 
 use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId, Zxid};
 use ox_server::health::{Effect, Problem};
+use ox_server::service::RuleReport;
 use ox_zab::failures_tolerated;
 use serde::{Deserialize, Serialize};
 
 use super::Election;
+use super::throttle::{RateRule, combine_rules};
 use crate::address::{is_wildcard, reachable_address};
 
 /// The lag, in transactions, above which a member is degraded.
@@ -86,6 +88,11 @@ pub struct MemberStatus {
     /// How far the member's clock is at least ahead of the median of the members' clocks.
     pub clock_offset_ms: Option<i64>,
     pub console_url: Option<String>,
+    /// The value of `enforceQuota`. Only the leader's has an effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enforces_quotas: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_rules: Option<Vec<RuleReport>>,
     #[serde(skip)]
     pub problems: Vec<Problem>,
     /// Facts that deserve attention, but do not affect the health.
@@ -122,6 +129,9 @@ pub struct ClusterStatus {
     /// The ensemble configuration, in the format of `/zookeeper/config`.
     pub config: Option<String>,
     pub members: Vec<MemberStatus>,
+    /// The rate rules in force, if the caller may see them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rate_rules: Vec<RateRule>,
     /// Whether details were left out because the caller may not see them.
     pub redacted: bool,
 }
@@ -240,6 +250,13 @@ impl ClusterStatus {
             .find(|member| member.id == self.reported_by)
     }
 
+    /// Returns whether the leader or the standalone server enforces quotas, if that is known.
+    pub fn enforces_quotas(&self) -> Option<bool> {
+        let mut members = self.members.iter();
+        let leader = members.find(|member| member.id == self.leader)?;
+        leader.enforces_quotas
+    }
+
     /// Derives the health of each member and of the ensemble from the members' roles and problems.
     pub fn assess(&mut self) {
         self.assess_as_member(false);
@@ -254,6 +271,7 @@ impl ClusterStatus {
         let leader = leaders.max_by_key(|member| member.parsed_zxid());
         let leader_zxid = leader.and_then(MemberStatus::parsed_zxid);
         self.leader = leader.and_then(|member| member.id);
+        self.rate_rules = combine_rules(&self.members);
         let config = self.parsed_config();
         // An observer may be missing from the configuration that it received from the others.
         let is_removed = |member: &MemberStatus| {

@@ -1,4 +1,4 @@
-//! Finds the busiest clients and paths, and the largest subtrees.
+//! Finds the busiest clients, users and paths, and the largest subtrees.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use super::{ClusterService, describe_missing};
 /// The number of entries in each ranking.
 const RANKING_LEN: usize = 10;
 
-/// The number of hosts that a member reports. A host's connections may be spread over members.
-const HOSTS_PER_MEMBER: usize = 200;
+/// The number of hosts, users and subtrees that a member reports. Their load may be spread over members.
+const TOTALS_PER_MEMBER: usize = 200;
 
 /// The traffic that weighs as much as one request in a ranking.
 const BYTES_PER_REQUEST: f64 = 10_240.0;
@@ -29,6 +29,11 @@ pub struct TopReport {
     pub hosts: Vec<HostActivity>,
     pub paths: Vec<PathActivity>,
     pub subtrees: Vec<SubtreeSize>,
+    /// `None` in a report from release 0.8, which also has no `busy_subtrees`.
+    pub users: Option<Vec<UserActivity>>,
+    pub busy_subtrees: Vec<SubtreeActivity>,
+    /// The members whose load is missing only from `users` and `busy_subtrees`.
+    pub without_totals: Vec<i64>,
     /// The members whose load is missing from the result, and why.
     pub missing: Vec<String>,
 }
@@ -60,6 +65,26 @@ pub struct HostActivity {
     pub bytes_per_second: f64,
 }
 
+/// The load from all sessions of one user. A session with several users counts for each.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct UserActivity {
+    /// The user as `scheme:name`, or `None` for the sessions that have not authenticated.
+    pub user: Option<String>,
+    pub connections: usize,
+    pub requests_per_second: f64,
+    /// The bytes received and sent.
+    pub bytes_per_second: f64,
+}
+
+/// The load on a top-level subtree.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct SubtreeActivity {
+    pub path: String,
+    /// Each operation of a multi or a multiRead counts separately.
+    pub operations_per_second: f64,
+    pub received_bytes_per_second: f64,
+}
+
 /// A frequently requested path.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PathActivity {
@@ -88,9 +113,22 @@ impl HostActivity {
     }
 }
 
+impl UserActivity {
+    fn load(&self) -> f64 {
+        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+    }
+}
+
+impl SubtreeActivity {
+    fn load(&self) -> f64 {
+        self.operations_per_second + self.received_bytes_per_second / BYTES_PER_REQUEST
+    }
+}
+
 impl ClusterService {
     pub(super) async fn collect_top(self: &Arc<Self>) -> TopReport {
         let mut top = TopReport::default();
+        let mut users = Vec::new();
         let (mut paths, mut total_weight) = (BTreeMap::<String, f64>::new(), 0.0);
         for (member, result) in self.ask_all::<TopReport>(MemberRequest::Activity).await {
             match result {
@@ -104,6 +142,11 @@ impl ClusterService {
                     top.requests_per_second += report.requests_per_second;
                     top.clients.extend(report.clients);
                     top.hosts.extend(report.hosts);
+                    top.busy_subtrees.extend(report.busy_subtrees);
+                    match report.users {
+                        Some(own) => users.extend(own),
+                        None => top.without_totals.extend(member),
+                    }
                 }
                 Err(error) => top.missing.push(describe_missing(member, error)),
             }
@@ -123,6 +166,8 @@ impl ClusterService {
             hosts: rank_hosts(top.hosts, RANKING_LEN),
             paths: rank(paths, RANKING_LEN, |it| it.share),
             subtrees: rank(subtrees, RANKING_LEN, |it| it.bytes),
+            users: Some(rank_users(users, RANKING_LEN)),
+            busy_subtrees: rank_subtrees(top.busy_subtrees, RANKING_LEN),
             ..top
         }
     }
@@ -140,7 +185,13 @@ impl ClusterService {
         let before = table.open_connections().into_iter();
         let before: HashMap<_, _> = before.map(|it| (it.id, (totals(&it), it))).collect();
         let (started, mut closes) = (Instant::now(), table.subscribe_to_closes());
+        let subtree_sample = self.context.diagnostics.subtree_load.start_sample();
         let (mut clients, mut hosts) = (Vec::new(), Vec::new());
+        let mut users = Vec::new();
+        let rate = |count: u64| {
+            let seconds = started.elapsed().max(SAMPLE_DURATION).as_secs_f64();
+            (count as f64 / seconds * 10.0).round() / 10.0
+        };
         let mut add = |client: Arc<ClientHandle>, is_open: bool| {
             let Some(session) = client.session_id() else {
                 return;
@@ -149,8 +200,6 @@ impl ClusterService {
             let earlier = before.get(&client.id);
             let earlier = earlier.filter(|(_, same)| Arc::ptr_eq(same, &client));
             let (earlier, (requests, bytes)) = (earlier.map_or((0, 0), |it| it.0), totals(&client));
-            let seconds = started.elapsed().max(SAMPLE_DURATION).as_secs_f64();
-            let rate = |count: u64| (count as f64 / seconds * 10.0).round() / 10.0;
             let requests_per_second = rate(requests.saturating_sub(earlier.0));
             let bytes_per_second = rate(bytes.saturating_sub(earlier.1));
             hosts.push(HostActivity {
@@ -160,6 +209,16 @@ impl ClusterService {
                 requests_per_second,
                 bytes_per_second,
             });
+            let names = client.users();
+            let anonymous = names.is_empty().then_some(None);
+            for user in names.iter().cloned().map(Some).chain(anonymous) {
+                users.push(UserActivity {
+                    user,
+                    connections: is_open.into(),
+                    requests_per_second,
+                    bytes_per_second,
+                });
+            }
             if (requests, bytes) != earlier {
                 let last = client.with_stats(|stats| stats.last);
                 clients.push(ClientActivity {
@@ -170,7 +229,7 @@ impl ClusterService {
                     bytes_per_second,
                     outstanding: client.outstanding_requests(),
                     last_operation: last.map(|request| request.op.name().to_owned()),
-                    users: client.users(),
+                    users: names,
                 });
             }
         };
@@ -179,6 +238,12 @@ impl ClusterService {
         {
             add(client, false);
         }
+        let subtrees = subtree_sample.finish().into_iter();
+        let subtrees = Vec::from_iter(subtrees.map(|(path, counts)| SubtreeActivity {
+            path,
+            operations_per_second: rate(counts.operations),
+            received_bytes_per_second: rate(counts.bytes),
+        }));
         for client in table.open_connections() {
             add(client, true);
         }
@@ -189,10 +254,12 @@ impl ClusterService {
                 .iter()
                 .fold(0.0, |sum, it| sum + it.requests_per_second),
             clients: rank(clients, RANKING_LEN, ClientActivity::load),
-            hosts: rank_hosts(hosts, HOSTS_PER_MEMBER),
+            hosts: rank_hosts(hosts, TOTALS_PER_MEMBER),
             paths: paths
                 .map(|(path, share)| PathActivity { path, share })
                 .collect(),
+            users: Some(rank_users(users, TOTALS_PER_MEMBER)),
+            busy_subtrees: rank_subtrees(subtrees, TOTALS_PER_MEMBER),
             ..TopReport::default()
         }
     }
@@ -211,6 +278,31 @@ fn rank_hosts(entries: Vec<HostActivity>, limit: usize) -> Vec<HostActivity> {
     }
     let hosts = rank(hosts.into_values(), usize::MAX, |it| it.connections as f64);
     rank(hosts, limit, HostActivity::load)
+}
+
+/// Adds up the entries of each user, and ranks the users by load.
+fn rank_users(entries: Vec<UserActivity>, limit: usize) -> Vec<UserActivity> {
+    let mut users = BTreeMap::<_, UserActivity>::new();
+    for entry in entries {
+        let sum = users.entry(entry.user.clone()).or_default();
+        sum.user = entry.user;
+        sum.connections += entry.connections;
+        sum.requests_per_second += entry.requests_per_second;
+        sum.bytes_per_second += entry.bytes_per_second;
+    }
+    rank(users.into_values(), limit, UserActivity::load)
+}
+
+/// Adds up the entries of each subtree, and ranks the subtrees by load.
+fn rank_subtrees(entries: Vec<SubtreeActivity>, limit: usize) -> Vec<SubtreeActivity> {
+    let mut subtrees = BTreeMap::<_, SubtreeActivity>::new();
+    for entry in entries {
+        let sum = subtrees.entry(entry.path.clone()).or_default();
+        sum.path = entry.path;
+        sum.operations_per_second += entry.operations_per_second;
+        sum.received_bytes_per_second += entry.received_bytes_per_second;
+    }
+    rank(subtrees.into_values(), limit, SubtreeActivity::load)
 }
 
 fn rank<T>(entries: impl IntoIterator<Item = T>, limit: usize, size: fn(&T) -> f64) -> Vec<T> {

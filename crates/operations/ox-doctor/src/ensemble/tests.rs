@@ -164,6 +164,7 @@ impl Network for FakeNetwork {
         let copy = |reports: &MemberDiagnostics| MemberDiagnostics {
             responses: reports.responses.clone(),
             static_members: reports.static_members.clone(),
+            quotas: reports.quotas.clone(),
             ..*reports
         };
         Ok(self.reports.iter().map(copy).collect())
