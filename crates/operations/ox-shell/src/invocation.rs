@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ox_command::access::{self, ClientOptions, ClientSecurity, TargetKind};
-use ox_config::ClientSources;
+use ox_command::access::{self, ClientOptions, TargetKind};
+use ox_config::{ClientConfig, ClientSources};
 
 use crate::console::OutputMode;
 
@@ -41,7 +41,7 @@ pub(crate) struct StartupError {
 /// The credentials of the shell's sessions.
 #[derive(Debug)]
 pub(crate) struct ShellCredentials {
-    pub(crate) security: ClientSecurity,
+    pub(crate) config: ClientConfig,
     pub(crate) digests: Vec<Bytes>,
     /// Warnings about the client properties.
     pub(crate) warnings: Vec<String>,
@@ -154,7 +154,7 @@ impl ShellInvocation {
         let config = access::load_session_config(&sources, &self.client).map_err(invalid)?;
         Ok(ShellCredentials {
             warnings: config.warnings.iter().map(ToString::to_string).collect(),
-            security: config.into(),
+            config,
             digests: self.client.read_digests().map_err(invalid)?,
         })
     }

@@ -10,6 +10,10 @@ use ox_client::{
     Client, Error, ErrorCode, ManagedSession, SessionEvent, SessionEvents, SessionOptions,
     SessionState, Stat,
 };
+use ox_cluster::target::Target;
+use ox_command::access::ClientSecurity;
+use ox_config::ClientConfig;
+use ox_proto::Endpoint;
 use ox_toolkit::time::local_time_zone;
 use serde_json::json;
 use tokio::time::timeout;
@@ -44,6 +48,7 @@ pub(crate) struct Shell {
     /// The connect string, as the user entered it.
     servers: String,
     options: SessionOptions,
+    client_config: ClientConfig,
     jaas_section_missing: bool,
     /// The credentials from `--digest-auth-file`.
     digests: Vec<Bytes>,
@@ -73,7 +78,7 @@ pub(crate) struct Shell {
 impl Shell {
     /// Creates the shell and starts connecting.
     pub(crate) fn new(invocation: &ShellInvocation, credentials: ShellCredentials) -> Self {
-        let access = credentials.security;
+        let access = ClientSecurity::from(credentials.config.clone());
         let mut options = access.session_options();
         options.connect.timeout = invocation.timeout;
         options.connect.read_only = invocation.read_only;
@@ -83,6 +88,7 @@ impl Shell {
             zone: local_time_zone(),
             servers: invocation.servers.clone(),
             options,
+            client_config: credentials.config,
             jaas_section_missing: access.is_jaas_section_missing(),
             digests: credentials.digests,
             has_added_digests: false,
@@ -199,6 +205,13 @@ impl Shell {
             Err(CommandError::Request { error, .. }) => Err(CommandError::for_path(path)(error)),
             result => result,
         }
+    }
+
+    /// Returns the server of `client` as a target for cluster commands, with the shell's credentials.
+    pub(crate) fn cluster_target(&self, client: &Client) -> Option<Target> {
+        let endpoint = Endpoint::parse(client.host())?;
+        let config = self.client_config.clone();
+        Some(Target::new(endpoint, config, self.digests.clone(), None))
     }
 
     /// Waits until the session is connected or `max_wait` has elapsed. Failed connection attempts do

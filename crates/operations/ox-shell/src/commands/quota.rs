@@ -4,10 +4,11 @@
 //! client-protocol.md 10.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ox_client::{Client, Creation, Error};
-use ox_proto::{ErrorCode, path};
+use ox_proto::{Acl, ErrorCode, path};
 use serde_json::{Value, json};
 
 use super::common::{
@@ -17,6 +18,9 @@ use crate::paths;
 
 const LIMITS_NODE: &str = "zookeeper_limits";
 const STATS_NODE: &str = "zookeeper_stats";
+
+/// How long to wait for the status, which an unresponsive member delays by 3 s.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The sentinel value for an unset quota limit or for unknown usage.
 const UNSET_QUOTA_VALUE: i64 = -1;
@@ -151,18 +155,12 @@ async fn create_or_update_quota(
     }
     check_no_descendant_quota(&client, path, &quota).await?;
     check_no_ancestor_quota(&client, path).await?;
-    create_with_parents(&client, &quota).await?;
+    create_with_parents(shell, &client, &quota).await?;
 
     let limits = format!("{quota}/{LIMITS_NODE}");
     let merged = match read_text(&client, &limits).await? {
         None => {
-            create_if_missing(&client, &limits, Some(requested.to_string())).await?;
-            create_if_missing(
-                &client,
-                &format!("{quota}/{STATS_NODE}"),
-                Some("count=0,bytes=0".into()),
-            )
-            .await?;
+            create_if_missing(shell, &client, &limits, Some(requested.to_string())).await?;
             requested
         }
         Some(text) => {
@@ -175,7 +173,25 @@ async fn create_or_update_quota(
             merged
         }
     };
-    warn_if_exceeded(shell, &client, &quota, merged).await
+    // An interrupted command may have left limits without usage, which are not enforced.
+    let stats = format!("{quota}/{STATS_NODE}");
+    create_if_missing(shell, &client, &stats, Some("count=0,bytes=0".into())).await?;
+    warn_if_exceeded(shell, &client, &quota, merged).await?;
+    warn_if_not_enforced(shell, &client).await;
+    Ok(())
+}
+
+async fn warn_if_not_enforced(shell: &Shell, client: &Client) {
+    let Some(target) = shell.cluster_target(client) else {
+        return;
+    };
+    let status = target.fetch_status(STATUS_TIMEOUT).await;
+    if status.and_then(|status| status.enforces_quotas()) == Some(false) {
+        shell.console.print_warning(
+            "The quota has no effect, because enforceQuota is off. Set enforceQuota=true in the \
+             zoo.cfg of every server, and reload it.",
+        );
+    }
 }
 
 /// Merges the requested limits into the existing ones. A limit that is unset in the request keeps
@@ -223,19 +239,46 @@ async fn check_no_ancestor_quota(client: &Client, path: &str) -> CommandResult {
 }
 
 /// Creates the znode at the path `quota` and any missing ancestors.
-async fn create_with_parents(client: &Client, quota: &str) -> CommandResult {
-    for (end, _) in quota.match_indices('/').skip(1) {
-        create_if_missing(client, &quota[..end], None).await?;
+async fn create_with_parents(shell: &Shell, client: &Client, quota: &str) -> CommandResult {
+    let ends = quota.match_indices('/').map(|(end, _)| end);
+    for end in ends.filter(|end| *end > path::QUOTA_PATH.len()) {
+        create_if_missing(shell, client, &quota[..end], None).await?;
     }
-    create_if_missing(client, quota, None).await
+    create_if_missing(shell, client, quota, None).await
 }
 
-async fn create_if_missing(client: &Client, path: &str, text: Option<String>) -> CommandResult {
-    let creation = Creation {
+/// Creates a znode with its parent's ACL, so that a restriction of `/zookeeper/quota` protects it.
+async fn create_if_missing(
+    shell: &Shell,
+    client: &Client,
+    path: &str,
+    text: Option<String>,
+) -> CommandResult {
+    let existing = client.exists(path, false).await;
+    if existing.map_err(CommandError::for_path(path))?.is_some() {
+        return Ok(());
+    }
+    let mut creation = Creation {
         data: text.map(Bytes::from),
         ..Creation::new(path, "")
     };
+    let parent = path::parent_path(path);
+    let inherited = client.acl(parent).await;
+    let inherited = inherited.map_err(CommandError::for_path(parent))?.acl;
+    // Without the admin permission, the server hides the hashes of digest IDs.
+    let is_masked = |entry: &Acl| entry.id.scheme == "digest" && entry.id.id.ends_with(":x");
+    let is_complete = !inherited.iter().any(is_masked);
+    if is_complete {
+        creation.acl = inherited;
+    }
     match client.create(creation).await {
+        Ok(_) if !is_complete => {
+            shell.console.print_warning(&format!(
+                "{path} is open to everyone, because copying the ACL of {parent} needs the admin \
+                 permission."
+            ));
+            Ok(())
+        }
         Ok(_) | Err(Error::Server(ErrorCode::NodeExists)) => Ok(()),
         Err(error) => Err(CommandError::for_path(path)(error)),
     }
