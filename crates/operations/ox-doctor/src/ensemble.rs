@@ -13,6 +13,7 @@ mod member;
 mod network;
 mod packet_size;
 mod quorum;
+mod quotas;
 mod settings;
 mod state;
 mod transport;
@@ -74,6 +75,8 @@ pub(crate) fn check_ensemble(
     state::check_standalone_members(&ensemble, report);
     consistency::check_digests(&ensemble, report);
     settings::check_settings(&ensemble, servers, network, report);
+    let quotas = quotas::check_hard_quotas(&ensemble.members);
+    report.findings.extend(quotas);
     if is_before_start {
         // The state of the other members must not keep this one from starting.
         let findings = report.findings.drain(earlier_findings..);

@@ -62,6 +62,7 @@ ids! {
     Watch1 = "WATCH-1"
     Seq1 = "SEQ-1"
     Quota1 = "QUOTA-1"
+    Quota3 = "QUOTA-3"
     Auth1 = "AUTH-1"
     Expose1 = "EXPOSE-1"
     Purge1 = "PURGE-1"
