@@ -1,7 +1,6 @@
 //! Parses and formats timestamps.
 
 use std::fmt;
-use std::time::Duration;
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -27,22 +26,16 @@ pub fn parse_since(text: &str) -> Result<i64, String> {
 }
 
 fn parse_since_at(text: &str, now: Timestamp) -> Result<i64, String> {
+    let relative = || {
+        let span = text.parse::<Span>().ok()?.abs();
+        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        Some(now.checked_sub(duration).ok()?.as_millisecond())
+    };
     parse_timestamp(text).or_else(|error| {
-        let since = parse_duration(text)
-            .ok()
-            .and_then(|ago| now.checked_sub(ago).ok());
-        let since = since.ok_or_else(|| format!("{error}, or a duration such as 90s, 1h or 2d"))?;
-        Ok(since.as_millisecond())
+        // jiff would read the time of day 10:00:20 as ten hours.
+        let since = relative().filter(|_| !text.contains(':'));
+        since.ok_or_else(|| format!("{error}, or a duration such as 90s, 1h or 2d"))
     })
-}
-
-/// Parses a duration such as `90s`, `1h` or `2d`. A sign is ignored.
-pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    // jiff would read the time of day 10:00:20 as ten hours.
-    let span = text.parse::<Span>().ok().filter(|_| !text.contains(':'));
-    let duration = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-    let duration = duration.ok_or("expected a duration with a unit, such as 90s, 30m or 2h")?;
-    Ok(duration.unsigned_abs())
 }
 
 /// Formats a timestamp in the local time zone, with its UTC offset.
