@@ -42,6 +42,8 @@ extensions! {
     public_console_details: bool = ConfigReader::read_bool[ADMIN_CONSOLE_PUBLIC_DETAILS],
     /// `clickhouse.maxReadBytes`, or `None` if it is derived from the available memory.
     clickhouse_max_read_bytes: Option<usize> = read_max_read_bytes[CLICKHOUSE_MAX_READ_BYTES],
+    /// `leader.preferred`: whether a leader without this mark hands over to this member.
+    is_preferred_leader: bool = ConfigReader::read_bool[LEADER_PREFERRED],
     /// `multiRead.maxOps`, or `None` if unlimited.
     multi_read_max_ops: Option<usize> = read_max_ops[MULTI_READ_MAX_OPS],
     /// `multiRead.maxResponseBytes`, or `None` if the default applies. Unlimited is `usize::MAX`.

@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use crate::audit::{AuditWriter, ServerEvent};
 use crate::clients::message::CoreMessage;
 use crate::error::FatalError;
-use crate::events::{Event, EventKind, EventRecord};
+use crate::events::{Event, EventKind, EventRecord, Trigger};
 use crate::pipeline::transfer::transfer_leadership;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
@@ -231,7 +231,8 @@ async fn hand_over(core: &mpsc::Sender<CoreMessage>, status: &StatusCell) {
         return;
     }
     let target = TransferTarget::AnyBeforeShutdown;
-    if let Err(error) = transfer_leadership(core, target, HANDOVER_TIMEOUT).await {
+    if let Err(error) = transfer_leadership(core, target, Trigger::Shutdown, HANDOVER_TIMEOUT).await
+    {
         tracing::info!("stopping without a leadership transfer: {error}");
     }
 }

@@ -4,6 +4,7 @@ mod client_details;
 mod events;
 pub mod four_letter_word;
 pub mod lost_files;
+mod membership;
 mod path_users;
 mod status;
 pub mod survey;
@@ -27,6 +28,7 @@ use ox_proto::{SessionId, path};
 use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
 use ox_txnlog::CallerError;
 
+use membership::{AddMemberArgs, RemoveMemberArgs};
 use target::{Target, TargetArgs};
 use throttle::ThrottleArgs;
 
@@ -112,6 +114,14 @@ pub enum ClusterCommand {
     /// The rule is kept in memory, so a member loses it when it restarts. Repeating the command replaces
     /// the rule for the same TARGET. Exits with 3 if a member has not applied the change.
     Throttle(ThrottleArgs),
+    /// Add a server as an observer, wait until it has caught up, and make it a voter
+    ///
+    /// Prints the settings that the new host needs. The server stays an observer if LINE says so. Refuses
+    /// a voter unless the voters that serve now would be a quorum without it. If the command is
+    /// interrupted, run it again to continue.
+    AddMember(AddMemberArgs),
+    /// Remove a running or dead member, unless that would cost the quorum
+    RemoveMember(RemoveMemberArgs),
 }
 
 /// What a command prints, and its exit code.
@@ -138,6 +148,12 @@ impl Outcome {
 pub fn run(command: &ClusterCommand) -> ExitCode {
     let (ClusterCommand::Status(arguments)
     | ClusterCommand::Top(arguments)
+    | ClusterCommand::AddMember(AddMemberArgs {
+        member: arguments, ..
+    })
+    | ClusterCommand::RemoveMember(RemoveMemberArgs {
+        member: arguments, ..
+    })
     | ClusterCommand::Throttle(ThrottleArgs {
         member: arguments, ..
     })
@@ -160,6 +176,8 @@ pub fn run(command: &ClusterCommand) -> ExitCode {
         let target = Target::resolve(arguments)?;
         let outcome = match command {
             ClusterCommand::Status(_) => show_status(&target)?,
+            ClusterCommand::AddMember(arguments) => membership::add(arguments, &target)?,
+            ClusterCommand::RemoveMember(arguments) => membership::remove(arguments, &target)?,
             _ => block_on(execute(command, target))??,
         };
         let written = if arguments.json {
@@ -190,7 +208,9 @@ fn show_status(target: &Target) -> Result<Outcome, CallerError> {
 async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, CallerError> {
     target.reject_apache().await?;
     Ok(match command {
-        ClusterCommand::Status(_) => unreachable!("the survey runs outside a runtime"),
+        ClusterCommand::Status(_)
+        | ClusterCommand::AddMember(_)
+        | ClusterCommand::RemoveMember(_) => unreachable!("the survey runs outside a runtime"),
         ClusterCommand::Sessions { filter, limit, .. } => {
             let (filter, limit) = (filter.clone().unwrap_or_default(), *limit);
             let list: SessionList = target.execute(&Command::Sessions { filter, limit }).await?;

@@ -23,7 +23,7 @@ pub struct ThrottleArgs {
     /// A subtree, a user or an address range, such as /app, digest:bob or ip:10.0.0.0/24
     target: String,
     /// How long the rule lasts, such as 90s, 30m or 2h. Required unless RATE is "off"
-    #[arg(long = "for", value_name = "DURATION", value_parser = ox_toolkit::time::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = ox_command::duration::parse_duration)]
     duration: Option<Duration>,
 }
 
@@ -49,18 +49,12 @@ impl ThrottleArgs {
         let limit = match (self.rate, self.duration) {
             (Rate::Off, None) => None,
             (Rate::Off, Some(_)) => return Err("--for cannot be used with \"off\"".to_owned()),
-            (Rate::PerSecond(per_second), Some(duration)) if duration.as_secs() > 0 => {
-                Some(TemporaryLimit {
-                    per_second,
-                    duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
-                })
-            }
-            (Rate::PerSecond(_), _) => {
-                return Err(
-                    "--for must give a duration of at least 1s, such as 30m. To lift a \
-                            rule, use \"off\" as the rate"
-                        .to_owned(),
-                );
+            (Rate::PerSecond(per_second), Some(duration)) => Some(TemporaryLimit {
+                per_second,
+                duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+            }),
+            (Rate::PerSecond(_), None) => {
+                return Err("--for must give a duration, such as 30m".to_owned());
             }
         };
         let target = scope.to_string();

@@ -196,6 +196,9 @@ key_table! {
         LEADER_FAILURE_TIMEOUT_MS = key("leader.failureTimeoutMs", Property, Int, Value("0"), Supported,
             "Oxkeeper extension. Milliseconds of silence after which a quorum of followers \
              replaces its leader; 0 waits for `syncLimit`");
+        LEADER_PREFERRED = key("leader.preferred", Property, Bool, Value("false"), Supported,
+            "Oxkeeper extension. Make this member a [preferred \
+             leader](../operating/availability.md#preferred-leader)").on_reload(Live);
         LEADER_SERVES = key("leaderServes", Property, Text, Value("yes"), Supported,
             "`no` makes the leader reject client connections");
         LEADER_MAX_TIME_TO_WAIT_FOR_EPOCH = key("leader.maxTimeToWaitForEpoch", Property, Int, Value("-1"), Supported,

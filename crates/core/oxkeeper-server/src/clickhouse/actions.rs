@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::audit::AdminAuditEntry;
 use crate::clients::message::CoreMessage;
 use crate::context::ServerContext;
+use crate::events::Trigger;
 use crate::pipeline::transfer::{TRANSFER_TIMEOUT, transfer_leadership};
 use crate::storage::ServerStorage;
 
@@ -122,7 +123,12 @@ pub(super) async fn yield_leadership(
         Some(ServerMode::Follower | ServerMode::Observer) => Ok(()),
         Some(ServerMode::ReadOnly) | None => Err(NO_LEADER.to_owned()),
         Some(ServerMode::Leader | ServerMode::Standalone) => {
-            let transfer = transfer_leadership(core_tx, TransferTarget::Any, TRANSFER_TIMEOUT);
+            let transfer = transfer_leadership(
+                core_tx,
+                TransferTarget::Any,
+                Trigger::Handover,
+                TRANSFER_TIMEOUT,
+            );
             transfer.await.map(drop).map_err(|error| error.to_string())
         }
     }

@@ -10,6 +10,7 @@ use ox_zab::{TransferError, TransferTarget};
 use tokio::sync::oneshot;
 
 use super::client::ClientHandle;
+use crate::events::Trigger;
 use crate::link_traffic::ObserverReport;
 
 /// The new leader, or the reason why leadership was not transferred.
@@ -41,5 +42,5 @@ pub(crate) enum CoreMessage {
     /// durable. No reply is sent if this server is not the leader.
     Restore(Box<ReplacementSnapshot>, oneshot::Sender<Zxid>),
     /// Transfers leadership. The reply is sent once this server follows the new leader.
-    Transfer(TransferTarget, oneshot::Sender<TransferResult>),
+    Transfer(TransferTarget, Trigger, oneshot::Sender<TransferResult>),
 }

@@ -115,6 +115,8 @@ pub enum Trigger {
     Handover,
     /// This leader has handed over because it is shutting down.
     Shutdown,
+    /// This leader has handed over to a member with `leader.preferred=true`.
+    PreferredLeader,
     LeaderDisconnected,
     /// The same, for a leader that would have announced a clean shutdown.
     LeaderAborted,

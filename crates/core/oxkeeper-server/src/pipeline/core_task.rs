@@ -28,6 +28,7 @@ use crate::clients::message::{CoreMessage, TransferResult};
 use crate::clients::table::slot_index;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
+use crate::events::Trigger;
 use crate::pipeline::latency::WriteLatencyTracker;
 use crate::pipeline::reporter::EventReporter;
 use crate::pipeline::transfer::PendingTransfer;
@@ -349,7 +350,12 @@ impl CoreTask {
         }
     }
 
-    fn start_transfer(&mut self, target: TransferTarget, reply: oneshot::Sender<TransferResult>) {
+    fn start_transfer(
+        &mut self,
+        target: TransferTarget,
+        trigger: Trigger,
+        reply: oneshot::Sender<TransferResult>,
+    ) {
         let context = Arc::clone(&self.context);
         let mut database = context.storage.database.write();
         match (self.core).transfer_leadership(context.clock.now(), target, &mut database) {
@@ -357,6 +363,7 @@ impl CoreTask {
                 let epoch = context.status.lock().epoch;
                 self.transfer = Some(PendingTransfer {
                     target,
+                    trigger,
                     epoch,
                     reply,
                 });
@@ -420,7 +427,9 @@ impl CoreTask {
                 self.requested_restore = Some((replacement, reply));
                 return;
             }
-            CoreMessage::Transfer(target, reply) => return self.start_transfer(target, reply),
+            CoreMessage::Transfer(target, trigger, reply) => {
+                return self.start_transfer(target, trigger, reply);
+            }
             CoreMessage::Observers(reply) => {
                 let observers = self.core.peer().serving_observers();
                 let quorum = self.quorum.as_ref();

@@ -17,7 +17,8 @@ use crate::quorum::QuorumTransport;
 #[derive(Clone, Copy)]
 pub(super) struct RoleCircumstances<'a> {
     pub(super) quorum: Option<&'a QuorumTransport>,
-    pub(super) is_stopping: bool,
+    /// Why this leader is transferring its leadership, if it was asked to.
+    pub(super) transfer: Option<Trigger>,
 }
 
 pub(super) struct EventReporter {
@@ -273,7 +274,11 @@ impl EventReporter {
                     (false, false) => Trigger::LeaderDisconnected,
                 }
             }
-            (RoleEnd::Handover, _) if circumstances.is_stopping => {
+            (RoleEnd::Handover, _) if circumstances.transfer == Some(Trigger::PreferredLeader) => {
+                reason += " to the preferred leader";
+                Trigger::PreferredLeader
+            }
+            (RoleEnd::Handover, _) if circumstances.transfer == Some(Trigger::Shutdown) => {
                 reason += " before a shutdown";
                 Trigger::Shutdown
             }

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::clients::message::{CoreMessage, TransferResult};
+use crate::events::Trigger;
 
 /// How long a requested transfer may take until the new leader is established.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -16,6 +17,8 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct PendingTransfer {
     pub(super) target: TransferTarget,
+    /// The cause that the timeline records.
+    pub(super) trigger: Trigger,
     /// The epoch of the leader that started the transfer.
     pub(super) epoch: u32,
     pub(super) reply: oneshot::Sender<TransferResult>,
@@ -50,12 +53,15 @@ impl PendingTransfer {
 pub(crate) async fn transfer_leadership(
     core: &mpsc::Sender<CoreMessage>,
     target: TransferTarget,
+    trigger: Trigger,
     time_limit: Duration,
 ) -> TransferResult {
     let started = Instant::now();
     let request = async {
         let (reply, outcome) = oneshot::channel();
-        core.send(CoreMessage::Transfer(target, reply)).await.ok()?;
+        core.send(CoreMessage::Transfer(target, trigger, reply))
+            .await
+            .ok()?;
         outcome.await.ok()
     };
     let outcome = timeout(time_limit, request).await;

@@ -8,9 +8,10 @@ use ox_store::ReplacementSnapshot;
 use ox_zab::{TransferError, TransferTarget};
 use tokio::sync::{mpsc, oneshot};
 
-use super::local_session::{self, RequestError};
+use super::local_session::{self, RequestError, TemporaryClient, execute_in_temporary_session};
 use crate::clients::message::CoreMessage;
 use crate::context::ServerContext;
+use crate::events::Trigger;
 use crate::four_letter::SessionDump;
 use crate::link_traffic::ObserverReport;
 use crate::pipeline::transfer::{TRANSFER_TIMEOUT, transfer_leadership};
@@ -42,15 +43,32 @@ impl CoreHandle {
         op: OpCode,
         record: Vec<u8>,
     ) -> Result<Vec<u8>, RequestError> {
-        local_session::execute_in_temporary_session(
-            &self.context,
-            &self.core,
+        let client = TemporaryClient {
             address,
             ids,
-            op,
-            record,
-        )
-        .await
+            via: "console",
+        };
+        execute_in_temporary_session(&self.context, &self.core, client, op, record).await
+    }
+
+    /// Like [`Self::execute_request`], as a superuser. The caller must have authorized the client at
+    /// `address`.
+    ///
+    /// # Errors
+    /// Fails in the same cases.
+    pub async fn execute_as_superuser(
+        &self,
+        address: SocketAddr,
+        op: OpCode,
+        record: Vec<u8>,
+    ) -> Result<Vec<u8>, RequestError> {
+        let required = local_session::required_identities(&self.context);
+        let client = TemporaryClient {
+            address,
+            ids: required.chain([Id::new("super", "")]).collect(),
+            via: "cluster",
+        };
+        execute_in_temporary_session(&self.context, &self.core, client, op, record).await
     }
 
     /// Closes a client's session, which deletes its ephemeral znodes. Returns `false` if the session
@@ -99,7 +117,16 @@ impl CoreHandle {
         to: Option<ServerId>,
     ) -> Result<ServerId, TransferError> {
         let target = to.map_or(TransferTarget::Any, TransferTarget::Server);
-        transfer_leadership(&self.core, target, TRANSFER_TIMEOUT).await
+        transfer_leadership(&self.core, target, Trigger::Handover, TRANSFER_TIMEOUT).await
+    }
+
+    /// Like [`Self::transfer_leadership`], but records `leader.preferred` as the cause.
+    ///
+    /// # Errors
+    /// Fails in the same cases.
+    pub async fn transfer_to_preferred(&self, to: ServerId) -> Result<ServerId, TransferError> {
+        let (target, trigger) = (TransferTarget::Server(to), Trigger::PreferredLeader);
+        transfer_leadership(&self.core, target, trigger, TRANSFER_TIMEOUT).await
     }
 
     async fn send_and_await_reply<T>(

@@ -52,19 +52,28 @@ pub enum RequestError {
     TooLarge(String),
 }
 
+/// The client on whose behalf a temporary session runs.
+pub(super) struct TemporaryClient {
+    pub(super) address: SocketAddr,
+    pub(super) ids: Arc<[Id]>,
+    /// The interface that the client has used, for the session's events.
+    pub(super) via: &'static str,
+}
+
 /// Opens a session, executes one request, and closes the session.
 pub(super) async fn execute_in_temporary_session(
     context: &Arc<ServerContext>,
     core_tx: &mpsc::Sender<CoreMessage>,
-    address: SocketAddr,
-    ids: Arc<[Id]>,
+    caller: TemporaryClient,
     op: OpCode,
     record: Vec<u8>,
 ) -> Result<Vec<u8>, RequestError> {
+    let TemporaryClient { address, ids, via } = caller;
     let table = &context.clients.table;
     let client = table.admit_connection(ClientPortKind::Plain, address);
     let client = client.map_err(|_| RequestError::TooManyConnections)?;
     record_users(context, &client, &ids);
+    client.add_user("via", via);
     let session = LocalSession::new(context, core_tx, client, ids);
     let (reply, response) = oneshot::channel();
     // A separate task closes the session even if the caller is cancelled.
@@ -90,7 +99,12 @@ fn record_users(context: &ServerContext, client: &ClientHandle, ids: &[Id]) {
             _ => {}
         }
     }
-    client.add_user("via", "console");
+}
+
+/// Returns one identity for each scheme without which the server accepts no request.
+pub(super) fn required_identities(context: &ServerContext) -> impl Iterator<Item = Id> {
+    let schemes = context.security.auth.required_schemes.iter();
+    schemes.map(|scheme| Id::new(scheme, ""))
 }
 
 /// Attaches to an existing session and closes it, as its own client would. Returns `false` if the
@@ -104,9 +118,7 @@ pub(super) async fn close_session(
         return Ok(false);
     }
     let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    // A server that requires authentication accepts no request without such an identity.
-    let schemes = context.security.auth.required_schemes.iter();
-    let ids: Arc<[Id]> = schemes.map(|scheme| Id::new(scheme, "")).collect();
+    let ids: Arc<[Id]> = required_identities(context).collect();
     let mut attempt = 1;
     loop {
         let client = context.clients.table.admit_exempt_connection(address);

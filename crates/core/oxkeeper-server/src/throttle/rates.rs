@@ -37,7 +37,7 @@ pub struct TemporaryLimit {
     pub duration_ms: u64,
 }
 
-/// A rule that is in force, and its effect since it was set.
+/// A rule that is active, and its effect since it was set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleReport {
     pub target: String,
@@ -124,11 +124,11 @@ impl RateRules {
     }
 
     pub(crate) fn remove_expired(&self, now: i64) {
-        if self.rules.read().iter().all(|rule| rule.is_in_force(now)) {
+        if self.rules.read().iter().all(|rule| rule.is_active(now)) {
             return;
         }
-        let expired = self
-            .change(|rules| Vec::from_iter(rules.extract_if(.., |rule| !rule.is_in_force(now))));
+        let expired =
+            self.change(|rules| Vec::from_iter(rules.extract_if(.., |rule| !rule.is_active(now))));
         for rule in expired {
             let target = rule.rate.scope.to_string();
             let Usage {
@@ -138,11 +138,11 @@ impl RateRules {
         }
     }
 
-    /// Lists the rules that are in force.
+    /// Lists the rules that are active.
     pub fn report(&self, now: i64) -> Vec<RuleReport> {
         let rules = self.rules.read();
-        let in_force = rules.iter().filter(|rule| rule.is_in_force(now));
-        Vec::from_iter(in_force.map(|rule| {
+        let active = rules.iter().filter(|rule| rule.is_active(now));
+        Vec::from_iter(active.map(|rule| {
             let usage = rule.usage.lock();
             RuleReport {
                 target: rule.rate.scope.to_string(),
@@ -164,8 +164,8 @@ impl RateRules {
         max_delay: i64,
     ) -> Option<i64> {
         let rules = self.rules.read();
-        let in_force = rules.iter().filter(|rule| rule.is_in_force(now));
-        let charges = in_force.map(|rule| (rule, rule.count_matches(ids, operations)));
+        let active = rules.iter().filter(|rule| rule.is_active(now));
+        let charges = active.map(|rule| (rule, rule.count_matches(ids, operations)));
         let charges = Vec::from_iter(charges.filter(|(_, count)| *count > 0));
         for (rule, _) in &charges {
             let mut usage = rule.usage.lock();
@@ -200,7 +200,7 @@ impl Rule {
         self.expires_at.is_some()
     }
 
-    fn is_in_force(&self, now: i64) -> bool {
+    fn is_active(&self, now: i64) -> bool {
         self.expires_at.is_none_or(|at| now < at)
     }
 

@@ -13,11 +13,11 @@ use ox_server::service::{AdminAuditEntry, ControlRequest, TemporaryLimit};
 use ox_session::ClientId;
 use ox_tree::acl::is_superuser;
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc;
 
 use super::disclosure::may_read_membership;
 use super::events::EventQuery;
 use super::member::MemberRequest;
+use super::membership::MembershipChange;
 use super::token::Proof;
 use super::{ClusterService, EncodedResult, MemberError, encode_outcome, encode_result};
 
@@ -72,6 +72,11 @@ pub enum Command {
         target: String,
         limit: Option<TemporaryLimit>,
     },
+    /// Adds a server or changes its role, if the configuration has this `version`. Without one, it changes
+    /// nothing. Returns the [`Membership`](super::Membership).
+    AddMember { line: String, version: Option<u64> },
+    /// The same for a removal.
+    RemoveMember { id: i64, version: Option<u64> },
 }
 
 /// The result of `kill-session`.
@@ -118,9 +123,20 @@ impl Command {
 
     /// Returns whether the command changes the state of the ensemble.
     pub fn is_change(&self) -> bool {
+        match self {
+            Self::KillSession { .. } | Self::TransferLeader { .. } | Self::Throttle { .. } => true,
+            Self::AddMember { version, .. } | Self::RemoveMember { version, .. } => {
+                version.is_some()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether the command only checks that a change would be possible.
+    fn is_dry_run(&self) -> bool {
         matches!(
             self,
-            Self::KillSession { .. } | Self::TransferLeader { .. } | Self::Throttle { .. }
+            Self::AddMember { version: None, .. } | Self::RemoveMember { version: None, .. }
         )
     }
 
@@ -148,6 +164,8 @@ impl Command {
                 });
                 Some(("throttle", Some(rule)))
             }
+            Self::AddMember { line, .. } => Some(("addMember", Some(line.clone()))),
+            Self::RemoveMember { id, .. } => Some(("removeMember", Some(id.to_string()))),
         }
     }
 }
@@ -172,7 +190,7 @@ impl ClusterService {
         let is_privileged = has_token || is_superuser(&request.ids);
         let outcome = match &verdict {
             Ok(()) => self
-                .execute(&command, is_privileged, &request.output)
+                .execute(&command, is_privileged, request)
                 .await
                 .map_err(Rejection::Failed),
             Err(denial) => Err(Rejection::Denied(denial.clone())),
@@ -180,6 +198,9 @@ impl ClusterService {
         let Some((operation, target)) = command.audited_operation() else {
             return outcome;
         };
+        if command.is_dry_run() && outcome.is_ok() {
+            return outcome;
+        }
         let user = if has_token {
             TOKEN_USER.to_owned()
         } else {
@@ -254,7 +275,7 @@ impl ClusterService {
         self: &Arc<Self>,
         command: &Command,
         is_privileged: bool,
-        output: &mpsc::Sender<Vec<u8>>,
+        request: &ControlRequest,
     ) -> Result<EncodedResult, String> {
         Ok(match command {
             Command::Status => encode_result(self.collect_status(is_privileged).await),
@@ -268,7 +289,7 @@ impl ClusterService {
             }
             Command::SessionClients => encode_result(self.collect_session_clients().await),
             Command::Diagnostics => encode_result(self.collect_diagnostics().await),
-            Command::Backup => encode_result(self.send_tree(output).await?),
+            Command::Backup => encode_result(self.send_tree(&request.output).await?),
             Command::NextStart => encode_result(self.inspect_next_start().await?),
             Command::Top => encode_result(self.collect_top().await),
             Command::Locks { path, limit } => {
@@ -282,6 +303,20 @@ impl ClusterService {
             Command::TransferLeader { to } => encode_result(self.transfer_leader(*to).await?),
             Command::Throttle { target, limit } => {
                 encode_result(self.throttle(target, *limit).await?)
+            }
+            Command::AddMember { line, version } => {
+                let change = MembershipChange::Join(line);
+                encode_result(
+                    self.change_membership(request.address, change, *version)
+                        .await?,
+                )
+            }
+            Command::RemoveMember { id, version } => {
+                let change = MembershipChange::Leave(*id);
+                encode_result(
+                    self.change_membership(request.address, change, *version)
+                        .await?,
+                )
             }
         })
     }

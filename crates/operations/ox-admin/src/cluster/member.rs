@@ -3,6 +3,7 @@
 //! Members trust each other: the member that received the command has authorized it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ox_proto::{ServerId, SessionId, path};
@@ -10,6 +11,7 @@ use ox_server::service::TemporaryLimit;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventQuery, read_own_record};
+use super::preferred_leader::LeadershipOffer;
 use super::{ClusterService, EncodedResult, QUERY_TIMEOUT, encode_outcome, encode_result};
 
 /// How long requests are counted for [`MemberRequest::Activity`].
@@ -60,6 +62,7 @@ pub enum MemberRequest {
         target: String,
         limit: Option<TemporaryLimit>,
     },
+    OfferLeadership(LeadershipOffer),
 }
 
 impl MemberRequest {
@@ -76,20 +79,28 @@ impl MemberRequest {
             | Self::Throttle { .. }
             | Self::Diagnostics => QUERY_TIMEOUT,
             Self::Activity => SAMPLE_DURATION + QUERY_TIMEOUT,
-            Self::CloseSession { .. } | Self::TransferLeader { .. } => CHANGE_TIMEOUT,
+            Self::CloseSession { .. } | Self::TransferLeader { .. } | Self::OfferLeadership(_) => {
+                CHANGE_TIMEOUT
+            }
         }
     }
 }
 
 impl ClusterService {
-    pub(super) async fn on_member_request(&self, request: &[u8]) -> Vec<u8> {
-        encode_outcome(match serde_json::from_slice(request) {
-            Ok(request) => self.execute_member_request(request).await,
-            Err(error) => Err(format!("{UNSUPPORTED_REQUEST}: {error}")),
-        })
+    /// Handles a request from another member. Only an offer leads to further requests.
+    pub(super) async fn on_peer_request(self: &Arc<Self>, request: &[u8]) -> Vec<u8> {
+        match serde_json::from_slice(request) {
+            Ok(MemberRequest::OfferLeadership(offer)) => {
+                self.on_leadership_offer(offer).await;
+                encode_outcome(Ok::<_, String>(encode_result(())))
+            }
+            Ok(request) => encode_outcome(self.execute_member_request(request).await),
+            Err(error) => encode_outcome(Err(format!("{UNSUPPORTED_REQUEST}: {error}"))),
+        }
     }
 
-    async fn execute_member_request(
+    /// Executes a request that needs no other member.
+    pub(super) async fn execute_member_request(
         &self,
         request: MemberRequest,
     ) -> Result<EncodedResult, String> {
@@ -121,6 +132,9 @@ impl ClusterService {
             MemberRequest::Diagnostics => encode_result(self.own_diagnostics()),
             MemberRequest::Throttle { target, limit } => {
                 encode_result(self.set_own_rule(&target, limit)?)
+            }
+            MemberRequest::OfferLeadership(_) => {
+                return Err("the offer is from this member".to_owned());
             }
             MemberRequest::CloseSession { session } => {
                 let closed = self.core.close_session(SessionId(session)).await;

@@ -16,8 +16,10 @@ mod event_collection;
 mod events;
 pub(crate) mod locks;
 mod member;
+mod membership;
 mod next_start;
 mod path_users;
+mod preferred_leader;
 mod quota_audit;
 mod report;
 mod session_activity;
@@ -41,6 +43,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use denials::DenialLimiter;
+use preferred_leader::PreferencePolicy;
 use report::MemberReports;
 
 pub use backup::ImageState;
@@ -54,6 +57,7 @@ pub use events::{
 };
 pub use locks::{Contender, LockQueue, Recipe};
 pub use member::MemberRequest;
+pub use membership::Membership;
 pub use path_users::{PathUser, PathUsers};
 pub use quota_audit::{PathSample, QuotaAudit};
 pub use session_activity::{ClientDetails, ConnectionDetails, SessionActivity};
@@ -90,6 +94,7 @@ pub(crate) struct ClusterService {
     backup_lock: Mutex<()>,
     /// Held by the thread that runs a requested preflight.
     preflight_lock: Arc<Mutex<()>>,
+    preference: parking_lot::Mutex<PreferencePolicy>,
     /// The earliest time of the next query to all members.
     next_query: Mutex<Instant>,
     /// The latest reports of all members, and when their collection began.
@@ -142,6 +147,7 @@ impl ClusterService {
             denials: DenialLimiter::default(),
             backup_lock: Mutex::default(),
             preflight_lock: Arc::default(),
+            preference: parking_lot::Mutex::default(),
             next_query: Mutex::new(Instant::now()),
             latest_reports: Mutex::default(),
         });
@@ -153,13 +159,18 @@ impl ClusterService {
         let handler = Arc::clone(&service);
         host.context.members.set_handler(move |_, request| {
             let service = Arc::clone(&handler);
-            async move { service.on_member_request(&request).await }
+            async move { service.on_peer_request(&request).await }
         });
         let handler = Arc::clone(&service);
         host.context.leadership_requests.set_handler(move |to| {
             let service = Arc::clone(&handler);
             async move { service.transfer_leader(Some(to.0)).await.map(drop) }
         });
+        if service.own_id().is_some() {
+            let (running, stop) = (Arc::clone(&service), host.stop.clone());
+            let watch = async move { stop.run_until_cancelled(running.watch_leadership()).await };
+            host.tasks.spawn(watch);
+        }
         let (running, stop) = (Arc::clone(&service), host.stop.clone());
         host.tasks.spawn(async move {
             let mut ticks = interval(TICK);
@@ -197,13 +208,12 @@ impl ClusterService {
         member: Option<i64>,
         request: &MemberRequest,
     ) -> Result<T, MemberError> {
-        let bytes = serde_json::to_vec(request)?;
         let response = match member {
             Some(id) if member != self.own_id() => {
-                let members = &self.context.members;
+                let (members, bytes) = (&self.context.members, serde_json::to_vec(request)?);
                 members.call(ServerId(id), bytes, request.timeout()).await?
             }
-            _ => self.on_member_request(&bytes).await,
+            _ => encode_outcome(self.execute_member_request(request.clone()).await),
         };
         serde_json::from_slice::<Result<T, String>>(&response)?.map_err(MemberError::Failed)
     }

@@ -45,6 +45,21 @@ pub(super) struct MemberReport {
     hosts: BTreeMap<i64, String>,
     /// The events around the latest elections.
     elections: Option<MemberRecord>,
+    /// Whether this member's clients stay connected during a leadership transfer.
+    keeps_connections: bool,
+    /// Whether this member would serve clients as the leader.
+    serves_as_leader: bool,
+}
+
+/// What a leadership transfer would mean for one member. An unknown fact is `false`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TransferReadiness {
+    pub(super) keeps_connections: bool,
+    pub(super) serves_as_leader: bool,
+    /// Whether the leader or an observer master has the member as a learner.
+    pub(super) is_connected: bool,
+    /// Whether the leader has measured a sustained lag.
+    pub(super) is_lagging: bool,
 }
 
 /// The response of each member, by ID.
@@ -57,6 +72,29 @@ impl ClusterService {
         let hidden = (!is_privileged).then(|| HiddenFields::from_whitelist(&self.context));
         let reports = self.collect_reports().await;
         self.combine_reports(&reports, hidden)
+    }
+
+    /// Returns the full status, and each member's readiness for a leadership transfer.
+    pub(super) async fn collect_transfer_readiness(
+        self: &Arc<Self>,
+    ) -> (ClusterStatus, BTreeMap<i64, TransferReadiness>) {
+        let results = self.collect_reports().await;
+        let reports = || {
+            results
+                .iter()
+                .filter_map(|(_, result)| result.as_ref().ok())
+        };
+        let readiness = results.iter().filter_map(|(id, result)| {
+            let (id, own) = ((*id)?, result.as_ref().ok());
+            let readiness = TransferReadiness {
+                keeps_connections: own.is_some_and(|own| own.keeps_connections),
+                serves_as_leader: own.is_some_and(|own| own.serves_as_leader),
+                is_connected: reports().any(|report| report.learners.contains_key(&id)),
+                is_lagging: reports().any(|report| report.lagging.contains_key(&id)),
+            };
+            Some((id, readiness))
+        });
+        (self.combine_reports(&results, None), readiness.collect())
     }
 
     /// Asks all members for their reports. Concurrent callers share one collection.
@@ -247,8 +285,14 @@ impl ClusterService {
             .iter()
             .flat_map(|(config, _)| &config.members);
         let hosts = members.filter_map(|(id, it)| Some((id.0, it.addresses.first()?.host.clone())));
+        let ensemble = context.config.ensemble.as_ref();
+        let leading = ensemble.map(|ensemble| &ensemble.settings.leader);
+        // An observer that rejoins through an observer master closes its connections.
+        let is_direct = is_leader || server.upstream == server.leader;
         MemberReport {
             status,
+            keeps_connections: is_direct && leading.is_some_and(|own| own.keeps_connections),
+            serves_as_leader: leading.is_some_and(|own| own.serves_clients),
             hidden: HiddenFields::from_whitelist(context),
             elections: Some(read_own_elections(context)),
             hosts: hosts.filter(|(_, host)| !is_wildcard(host)).collect(),

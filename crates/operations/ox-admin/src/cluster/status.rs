@@ -129,7 +129,7 @@ pub struct ClusterStatus {
     /// The ensemble configuration, in the format of `/zookeeper/config`.
     pub config: Option<String>,
     pub members: Vec<MemberStatus>,
-    /// The rate rules in force, if the caller may see them.
+    /// The active rate rules, if the caller may see them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rate_rules: Vec<RateRule>,
     /// Whether details were left out because the caller may not see them.

@@ -24,7 +24,7 @@ pub struct AppliedRule {
     pub missing: Vec<String>,
 }
 
-/// A rate rule that is in force on at least one member.
+/// A rate rule that is active on at least one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RateRule {

@@ -6,7 +6,7 @@ use ox_metrics::CompletedRequest;
 use ox_proto::{OpCode, Zxid};
 use ox_replica::{CoreEvent, CoreOutput, EventCache, Evictor, ServerMode};
 use ox_session::ClientId;
-use ox_zab::{DiskRequest, QuarantinePolicy, TransferTarget};
+use ox_zab::{DiskRequest, QuarantinePolicy};
 
 use super::CoreTask;
 use crate::clients::client::ClientHandle;
@@ -203,10 +203,9 @@ impl CoreTask {
     /// Must be called before the outputs that close or release the events' connections.
     #[cold]
     fn report_events(&mut self, events: Vec<CoreEvent>, now: i64) {
-        let target = self.transfer.as_ref().map(|transfer| transfer.target);
         let circumstances = RoleCircumstances {
             quorum: self.quorum.as_ref(),
-            is_stopping: target == Some(TransferTarget::AnyBeforeShutdown),
+            transfer: self.transfer.as_ref().map(|transfer| transfer.trigger),
         };
         for event in events {
             if let CoreEvent::MultiReadRejected { client, ops } = event

@@ -40,6 +40,7 @@ pub enum ElectionCause {
     Partition,
     HungDisk,
     Transfer,
+    PreferredLeader,
     FollowersFailed,
     Reconfiguration,
     #[serde(other)]
@@ -56,6 +57,7 @@ impl ElectionCause {
             Self::Partition => "was cut off by a network partition",
             Self::HungDisk => "had a hung disk",
             Self::Transfer => "transferred its leadership",
+            Self::PreferredLeader => "transferred its leadership to a preferred leader",
             Self::FollowersFailed => "lost its quorum because followers stopped or stalled",
             Self::Reconfiguration => "was replaced by a reconfiguration",
             Self::Other => "stepped down for a reason that its log names",
@@ -264,6 +266,7 @@ fn causes_from_leader(
     let any = |test: &dyn Fn(&Departure<'_>) -> bool| witnesses.iter().any(test);
     match own.trigger {
         Trigger::Handover => vec![Transfer],
+        Trigger::PreferredLeader => vec![ElectionCause::PreferredLeader],
         Trigger::Shutdown => vec![Restart],
         Trigger::Reconfiguration => vec![Reconfiguration],
         Trigger::Paused => vec![Pause],
