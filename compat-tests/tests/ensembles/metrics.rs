@@ -90,6 +90,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
         every_expression_returns_series,
         election_alerts_ignore_only_routine_restarts,
+        backup_alerts_fire_on_a_failed_or_stopped_timer,
         a_slow_request_is_logged_with_its_stage,
         metric_values::subtree_figures_are_exact,
         metric_values::namespace_traffic_follows_acls,
@@ -232,7 +233,17 @@ fn generate_activity(ensemble: &Ensemble) {
 }
 
 fn election_alerts_ignore_only_routine_restarts() -> Result<(), SkipReason> {
-    let cases = cache::repository_root().join("compat-tests/tests/ensembles/election-alerts.yml");
+    test_alert_rules("election-alerts.yml")
+}
+
+fn backup_alerts_fire_on_a_failed_or_stopped_timer() -> Result<(), SkipReason> {
+    test_alert_rules("backup-alerts.yml")
+}
+
+fn test_alert_rules(file: &str) -> Result<(), SkipReason> {
+    let cases = cache::repository_root()
+        .join("compat-tests/tests/ensembles")
+        .join(file);
     let mut promtool = Command::new(cache::prometheus_bin_dir()?.join("promtool"));
     compat_tests::programs::assert_succeeds(promtool.args(["test", "rules"]).arg(cases));
     Ok(())

@@ -60,3 +60,8 @@ client: client
 tls: client-tls
 {{- end }}
 {{- end }}
+
+{{/* The name of a CronJob has at most 52 characters. */}}
+{{- define "oxkeeper.backupJobName" -}}
+{{- include "oxkeeper.fullname" . | trunc 45 | trimAll "-." }}-backup
+{{- end }}

@@ -36,8 +36,7 @@ spec:
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob
-{{- /* The name of a CronJob has at most 52 characters. */}}
-metadata: {{ include "oxkeeper.metadata" (dict "root" $ "name" (print (trunc 45 $name | trimAll "-.") "-backup") "labels" $labels) }}
+metadata: {{ include "oxkeeper.metadata" (dict "root" $ "name" (include "oxkeeper.backupJobName" .) "labels" $labels) }}
 spec:
   schedule: {{ required "backup.schedule is required" $backup.schedule | quote }}
   concurrencyPolicy: Forbid

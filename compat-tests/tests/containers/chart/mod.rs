@@ -27,6 +27,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         rendered_manifests::security_context_adapts_to_openshift,
         rendered_manifests::disruption_budget_keeps_the_quorum,
         alert_rules::alert_rules_fire_on_missing_pods,
+        alert_rules::alert_rules_fire_on_stopped_backups,
         backup_job::backup_job_is_optional_and_restricted,
         backup_job::backup_job_reaches_the_leader_with_tls_and_sasl,
         backup_job::backup_job_reads_the_volumes_of_a_single_replica,

@@ -524,6 +524,7 @@ fn verify_backups(
         let problems: Vec<_> = wrong.iter().map(|text| inputs.name_streams(text)).collect();
         let result = json!({
             "intact": is_intact,
+            "made": intact.iter().map(|backup| &backup.manifest.made).max(),
             "notes": lines,
             "problems": problems,
             "warnings": warnings,
