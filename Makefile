@@ -128,7 +128,7 @@ advisories: fetch ## check dependencies against the RustSec advisory database (n
 # Settings for the full-length compatibility tests.
 FULL := OX_KILL9_ROUNDS=200 OX_FAILOVERS=50 OX_MIXED=full OX_TLS=full OX_ROLLINGS=3 OX_STEPS_PER_RESTART=1 \
     OX_RECONFIGS=20 OX_RESTORES=50 OX_MATRIX=$(or $(OX_MATRIX),full) OX_PEERS=full OX_RUNBOOKS=full \
-    OX_FLOOD_SECONDS=60 OX_FLOOD_SESSIONS=3000
+    OX_FLOOD_SECONDS=60 OX_FLOOD_SESSIONS=3000 OX_MEMBERSHIP_SEEDS=20 OX_PREFERRED_LEADER=full OX_SHARING_ROUNDS=200
 # Suites whose full-length form needs downloads beyond `make fetch`.
 FETCHED_APART := collectors matrix peers
 

@@ -75,3 +75,11 @@ pub fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
     let settings = NO_DISK_PROBLEMS.into_iter();
     settings.fold(plan, |plan, (key, value)| plan.with_config(key, value))
 }
+
+/// Waits until the audit log in a server's home directory contains `text`.
+pub fn wait_for_audit_line(home: &Path, text: &str) {
+    wait_for(text, || {
+        let log = std::fs::read_to_string(home.join("zookeeper_audit.log")).ok()?;
+        log.contains(text).then_some(())
+    });
+}

@@ -152,6 +152,21 @@ pub fn java_client_name() -> String {
     format!("Java client {}", ApacheVersion::reference())
 }
 
+/// Compiles a class in a directory of `drivers` against a client library, and returns a command that runs it.
+pub fn java_driver(
+    time_limit: Duration,
+    library: &str,
+    directory: &str,
+    class: &str,
+) -> Result<Command, SkipReason> {
+    let jars = cache::client_jars(library)?;
+    let source = driver_source_path(&format!("{directory}/{class}.java"));
+    let options = ["--release", "17", "-proc:none", "-cp", &jars];
+    let classes = jvm::compile_once(&options, &[source])?;
+    let class_path = format!("{jars}:{}", classes.display());
+    Ok(java_command(time_limit, &class_path, class))
+}
+
 /// Returns a command that runs a Java class. The caller adds the program's arguments.
 pub fn java_command(time_limit: Duration, class_path: &str, class: &str) -> Command {
     java_command_with_runtime(Path::new("java"), time_limit, class_path, class)

@@ -79,6 +79,7 @@ pub const NOT_READ_ONLY: i32 = -119;
 pub const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 pub const NO_WATCHER: i32 = -121;
 pub const RECONFIG_DISABLED: i32 = -123;
+pub const QUOTA_EXCEEDED: i32 = -125;
 pub const THROTTLED: i32 = -127;
 
 // Event types.

@@ -3,7 +3,9 @@
 
 mod multi_read;
 mod overload;
+mod quotas;
 mod reload;
+mod rules;
 
 use std::time::Duration;
 
@@ -25,6 +27,12 @@ pub(crate) fn tests() -> Vec<TestCase> {
         overload::leader_rejects_growth_until_data_is_deleted,
         overload::data_above_the_memory_limit_is_loaded,
         multi_read::rejected_multi_read_is_logged_with_its_key,
+        quotas::reload_enforces_and_logs_quotas,
+        quotas::quota_is_set_during_the_memory_alarm,
+        rules::temporary_rule_applies_on_all_members,
+        rules::apache_member_is_named_as_lacking_the_rule,
+        rules::watches_are_restored_under_a_saturated_rule,
+        rules::top_has_totals_for_users_and_subtrees,
         reload::sighup_applies_limits_and_log_level,
         reload::invalid_file_changes_nothing,
         reload::sighup_replaces_sasl_passwords,

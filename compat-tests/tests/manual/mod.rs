@@ -6,9 +6,11 @@ mod backup;
 mod evaluating;
 mod host;
 mod introduction;
+mod membership;
 mod migration;
 mod page;
 mod recovery;
+mod sharing;
 mod site;
 
 use compat_tests::faults::namespaces::reexec_in_namespaces;
@@ -23,6 +25,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         migration::migration_page_can_be_followed,
         backup::backup_page_can_be_followed,
         recovery::recovery_page_can_be_followed,
+        membership::reconfiguration_page_can_be_followed,
+        sharing::sharing_page_can_be_followed,
     ];
     suite::with_setup(reexec_in_namespaces, tests)
 }

@@ -38,6 +38,9 @@ impl Page {
             panic!("no block has {fragment:?}");
         };
         let lines = block.trim_end().lines().skip(1);
+        // A block in a list item is indented.
+        let indent = block.len() - block.trim_end_matches(' ').len();
+        let lines = lines.map(|line| line.get(indent..).unwrap_or_default());
         Vec::from_iter(lines.filter(|line| !line.starts_with("$ "))).join("\n")
     }
 

@@ -17,6 +17,10 @@ pub(super) fn recovery_page_can_be_followed() -> Result<(), SkipReason> {
     replace_a_disk(&mut page, &site);
     recover_the_quorum(&page, &site);
     move_misplaced_logs(&mut page, &site);
+    page.omit(
+        "dynamicConfigFile",
+        "the test of the reconfiguration page runs it",
+    );
     page.omit("kubectl debug", "it needs a Kubernetes cluster");
     page.assert_all_blocks_used();
     Ok(())

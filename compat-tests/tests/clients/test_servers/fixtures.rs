@@ -26,7 +26,16 @@ pub(crate) fn java_passes_checkstyle() -> Result<(), SkipReason> {
         .arg(tools_dir("checkstyle")?.join("*"))
         .args(["com.puppycrawl.tools.checkstyle.Main", "-c"])
         .args(["java/checkstyle.xml", "java"].map(library_source_path))
-        .args(["app-suites", "degraded", "stand-ins/apache"].map(driver_source_path));
+        .args(
+            [
+                "app-suites",
+                "degraded",
+                "membership",
+                "sharing",
+                "stand-ins/apache",
+            ]
+            .map(driver_source_path),
+        );
     assert_succeeds(&mut java);
     Ok(())
 }

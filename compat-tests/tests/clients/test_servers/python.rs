@@ -17,6 +17,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
     let runner = "../../../compat-tests/drivers/app-suites";
     let holders = "../../../compat-tests/drivers/degraded";
     let flow = "../../../compat-tests/drivers/flow";
+    let membership = "../../../compat-tests/drivers/membership";
     let candidate = "../../../docker/release/candidate";
     for args in [
         &[
@@ -26,6 +27,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             runner,
             holders,
             flow,
+            membership,
             candidate,
         ][..],
         &[
@@ -36,6 +38,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             runner,
             holders,
             flow,
+            membership,
             candidate,
         ],
         &[
@@ -45,6 +48,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             runner,
             holders,
             flow,
+            membership,
             candidate,
         ],
         &[

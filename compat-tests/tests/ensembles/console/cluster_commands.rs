@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use compat_tests::cluster_command::{
-    cluster, column, config_path, connect, describe_client, plan, wait_for_run,
+    cluster, column, config_path, connect, describe_client, plan, wait_for_audit_line, wait_for_run,
 };
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
 use compat_tests::http::{send, send_request};
@@ -50,13 +50,6 @@ fn console_json(port: &ReservedPort, endpoint: &str) -> Value {
     let target = format!("/console/api/{endpoint}");
     let response = send_request(port.number(), "GET", &target, "Host: 127.0.0.1\r\n", "");
     response.parse_json().into()
-}
-
-fn wait_for_audit_line(home: &Path, text: &str) {
-    wait_for(text, || {
-        let log = fs::read_to_string(home.join("zookeeper_audit.log")).ok()?;
-        log.contains(text).then_some(())
-    });
 }
 
 pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {

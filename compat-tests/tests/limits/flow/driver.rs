@@ -7,11 +7,8 @@ use std::process::Command;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use compat_tests::programs::{
-    ClientProgram, command_with_timeout, driver_source_path, java_command,
-};
+use compat_tests::programs::{ClientProgram, command_with_timeout, java_driver};
 use compat_tests::suite::SkipReason;
-use compat_tests::{cache, jvm};
 
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -40,8 +37,13 @@ impl Workload {
 
     pub(super) fn command(self) -> Result<Command, SkipReason> {
         match self {
-            Self::Pulsar => java_driver("pulsar-metadata-3.0.7", "PulsarPuts"),
-            Self::Curator => java_driver("curator-5.9.0", "DistinctLocks"),
+            Self::Pulsar => java_driver(
+                DRIVER_TIMEOUT,
+                "pulsar-metadata-3.0.7",
+                "flow",
+                "PulsarPuts",
+            ),
+            Self::Curator => java_driver(DRIVER_TIMEOUT, "curator-5.9.0", "flow", "DistinctLocks"),
             Self::ClickHouse(in_flight) => bench_driver("clickhouse-driver", in_flight),
             Self::Writers(clients) => bench_driver("writers-driver", clients),
         }
@@ -54,15 +56,6 @@ fn bench_driver(subcommand: &str, count: usize) -> Result<Command, SkipReason> {
     let mut command = command_with_timeout(DRIVER_TIMEOUT, bench);
     command.args([subcommand, &count.to_string()]);
     Ok(command)
-}
-
-fn java_driver(library: &str, class: &str) -> Result<Command, SkipReason> {
-    let jars = cache::client_jars(library)?;
-    let source = driver_source_path(&format!("flow/{class}.java"));
-    let options = ["--release", "17", "-proc:none", "-cp", &jars];
-    let classes = jvm::compile_once(&options, &[source])?;
-    let class_path = format!("{jars}:{}", classes.display());
-    Ok(java_command(DRIVER_TIMEOUT, &class_path, class))
 }
 
 pub(super) struct Driver {
