@@ -33,6 +33,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             grow_replace_and_shrink(&three_members_of(&kinds))
         },
         interruptions::no_command_costs_the_quorum,
+        "member_of_another_ensemble_is_not_promoted" => refusals::foreign_server_is_not_promoted(Oxkeeper),
+        "apache_member_of_another_ensemble_is_not_promoted" => {
+            refusals::foreign_server_is_not_promoted(ServerKind::reference())
+        },
         refusals::unsafe_changes_are_refused,
         refusals::unsupported_ensembles_are_refused,
     ]

@@ -1,12 +1,12 @@
 //! The changes that the commands refuse, and what they advise.
 
 use compat_tests::cluster_command::{cluster, config_path, plan, wait_for_audit_line};
-use compat_tests::ensemble::ClientPorts;
+use compat_tests::ensemble::{ClientPorts, MemberRole, wait_for};
 use compat_tests::programs::run_oxkeeper;
-use compat_tests::server::ServerKind::Oxkeeper;
+use compat_tests::server::ServerKind::{self, Oxkeeper};
 use compat_tests::suite::SkipReason;
 
-use super::{add_member, line_of, start_three, three_members_of};
+use super::{add_member, line_of, start_new_host, start_three, three_members_of};
 
 pub(super) fn unsafe_changes_are_refused() -> Result<(), SkipReason> {
     let builder = three_members_of(&[Oxkeeper; 4]).with_config("audit.enable", "true");
@@ -49,6 +49,29 @@ pub(super) fn unsafe_changes_are_refused() -> Result<(), SkipReason> {
     Ok(())
 }
 
+pub(super) fn foreign_server_is_not_promoted(kind: ServerKind) -> Result<(), SkipReason> {
+    let builder = three_members_of(&[Oxkeeper, Oxkeeper, Oxkeeper, kind]);
+    let mut ensemble = start_three(&builder.with_config("standaloneEnabled", "false"))?;
+    let line = line_of(&ensemble, 4);
+    start_new_host(&mut ensemble, 4, &line)?;
+    wait_for("the foreign server to lead", || {
+        (ensemble.query_role(4) == Some(MemberRole::Leader)).then_some(())
+    });
+    let config = config_path(ensemble.home_dir(1));
+    let cause = match kind {
+        Oxkeeper => "lists none of the other members",
+        _ => "a leader of another ensemble",
+    };
+    cluster(&["add-member", &config, &line, "--timeout", "2s"])
+        .expect_exit(1, &[cause, "It remains an observer"]);
+    if kind == Oxkeeper {
+        ensemble.kill(2);
+        ensemble.kill(3);
+        cluster(&["status", &config]).expect_exit(4, &[cause]);
+    }
+    Ok(())
+}
+
 pub(super) fn unsupported_ensembles_are_refused() -> Result<(), SkipReason> {
     const LINE: &str = "server.4=127.0.0.1:1:2;3";
     let enabled = || plan(&[Oxkeeper; 3]).with_config("reconfigEnabled", "true");
@@ -73,7 +96,7 @@ pub(super) fn unsupported_ensembles_are_refused() -> Result<(), SkipReason> {
     let builder = enabled().client_ports(ClientPorts::InClientPortKey);
     let ensemble = builder.with_property("zookeeper.skipACL", "yes").start()?;
     let config = config_path(ensemble.home_dir(1));
-    let refusal = cluster(&["add-member", &config, LINE]).expect_failure("no client ports");
+    let refusal = cluster(&["add-member", &config, LINE]).expect_exit(1, &["no client ports"]);
     let (_, lines) = refusal.split_once("reconfig -add '").expect("a command");
     let lines = lines.trim_end().trim_end_matches('\'');
     for address in ensemble.client_addresses() {

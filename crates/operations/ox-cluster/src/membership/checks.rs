@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use ox_admin::cluster::{ClusterStatus, MemberStatus, Source};
+use ox_admin::cluster::{ClusterStatus, MemberStatus, Role, Source};
 use ox_proto::{ClientAddress, Endpoint, EnsembleConfig, EnsembleMember, MemberRole, ServerId};
 use ox_server::health::Problem;
 use ox_zab::contains_quorum;
@@ -81,19 +81,25 @@ fn has_answered(member: &MemberStatus) -> bool {
 /// Returns what a new member still lacks, or `None` once it has caught up and could vote.
 pub(super) fn describe_wait(status: &ClusterStatus, id: ServerId) -> Option<String> {
     let mut members = status.members.iter();
-    let member = members.find(|member| member.id == Some(id.0) && has_answered(member));
-    let Some(member) = member else {
-        return Some("it does not answer; start it, and check its name and its ports".to_owned());
+    let Some(member) = members.find(|member| member.id == Some(id.0)) else {
+        return Some("the status does not list it yet".to_owned());
     };
+    let problems = Vec::from_iter(member.problems.iter().map(ToString::to_string)).join("; ");
     let is_caught_up = member.lag.is_some() && !member.problems.contains(&Problem::Lagging);
-    if member.survives_election() && is_caught_up && member.digest_agrees != Some(false) {
-        return None;
+    match member.role {
+        _ if !has_answered(member) => Some(format!(
+            "start it, and check its name and its ports ({problems})"
+        )),
+        // This ensemble lists it as an observer.
+        Some(role @ (Role::Leader | Role::Follower)) => Some(format!(
+            "the server at its address is a {role} of another ensemble; check its name and its ports"
+        )),
+        _ if member.survives_election() && is_caught_up && member.digest_agrees != Some(false) => {
+            None
+        }
+        _ if problems.is_empty() => Some("its lag is unknown".to_owned()),
+        _ => Some(problems),
     }
-    let problems = Vec::from_iter(member.problems.iter().map(ToString::to_string));
-    Some(match &problems[..] {
-        [] => "its lag is unknown".to_owned(),
-        _ => problems.join("; "),
-    })
 }
 
 /// Refuses if a client that follows `/zookeeper/config` would connect only to the new server.

@@ -1,9 +1,11 @@
 //! Combines the answers of the servers into one status.
 
 use std::cmp::Reverse;
+use std::io;
 
 use ox_admin::cluster::{ClusterStatus, Health, MemberStatus, Role, Source, compare_digests};
 use ox_command::membership::parse_digests;
+use ox_proto::EnsembleConfig;
 use ox_server::health::Problem;
 
 use super::contact::{Answer, Contact, Transport};
@@ -21,6 +23,22 @@ pub(super) fn select_view(contacts: &[Contact]) -> Option<&ClusterStatus> {
             view.redacted,
         )
     })
+}
+
+/// Discards the answer of a server that belongs to another ensemble than the `known` one.
+pub(super) fn reject_foreign_server(
+    mut contact: Contact,
+    known: Option<&EnsembleConfig>,
+) -> Contact {
+    let listed = contact.view().and_then(ClusterStatus::parsed_config);
+    if let Some((known, listed)) = known.zip(listed) {
+        let mut others = known.members.keys().filter(|id| Some(**id) != contact.id);
+        if !others.any(|id| listed.members.contains_key(id)) {
+            let reason = "the server on its client port lists none of the other members";
+            contact.answer = Answer::Failed(io::Error::other(reason));
+        }
+    }
+    contact
 }
 
 fn count_reports(view: &ClusterStatus) -> usize {

@@ -41,7 +41,9 @@ impl Survey {
         transport: &dyn Transport,
     ) -> Self {
         let mut contacts = in_parallel(named, |contact| contact.ask(transport));
-        let listed = merge::select_view(&contacts).cloned().or_else(|| {
+        let named_view = merge::select_view(&contacts).cloned();
+        let known = named_view.as_ref().and_then(ClusterStatus::parsed_config);
+        let listed = named_view.or_else(|| {
             let mut serving = contacts.iter_mut();
             let discover = || serving.find_map(|contact| contact.discover_members(transport));
             Some(list_members(&configured.cloned().or_else(discover)?))
@@ -67,7 +69,7 @@ impl Survey {
                 if reported.is_some_and(|member| member.source == Source::Member) {
                     contact
                 } else {
-                    contact.ask(transport)
+                    merge::reject_foreign_server(contact.ask(transport), known.as_ref())
                 }
             }));
             status = merge::select_view(&contacts).cloned().unwrap_or(status);
