@@ -44,7 +44,8 @@ impl ServerEndpoint {
             if reader.problems.is_empty() {
                 let origin = reader.default_origin.clone();
                 let reason = "no client port is configured";
-                let allowed = "clientPort, secureClientPort, or a server.N line with a port";
+                let allowed = "clientPort, secureClientPort, or a server.N line with a port; a removed \
+                               member has no line, so name another one";
                 reader.report_error(origin, "", reason, allowed);
             }
             ConfigErrors {

@@ -225,7 +225,8 @@ fn validate_config(config: &EnsembleConfig, rules: ReconfigRules) -> Result<(), 
     let min_voters = if rules.standalone_enabled { 2 } else { 1 };
     if config.voters().count() < min_voters {
         return Err(bad_arguments(&format!(
-            "new configuration must include at least {min_voters} followers"
+            "new configuration must include at least {min_voters} followers; a single voter needs \
+             standaloneEnabled=false"
         )));
     }
     let text = config.to_string();
