@@ -33,7 +33,7 @@ pub(crate) fn temporary_rule_applies_on_all_members() -> Result<(), SkipReason> 
     let refusal = throttle(&["1", "digest:bob:hunter2", "--for", "1h"]);
     assert!(
         !refusal
-            .expect_failure("without a password")
+            .expect_exit(1, &["without a password"])
             .contains("hunter2")
     );
     assert_eq!(rules(), Value::Null);
@@ -65,6 +65,9 @@ pub(crate) fn temporary_rule_applies_on_all_members() -> Result<(), SkipReason> 
     throttle(&["off", "/app"]).expect_exit(0, &["Lifted"]);
     throttle(&["off", "/app"]).expect_exit(0, &["no temporary rule"]);
 
+    throttle(&["5", "ip:2001:DB8::/32", "--for", "1h"]).expect_success();
+    let lifted = throttle(&["off", "ip:2001:db8:0::/32"]).expect_success();
+    assert!(!lifted.contains("no temporary rule"), "{lifted}");
     throttle(&["1", "ip:127.0.0.0/8", "--for", "1s"]).expect_success();
     ensemble.wait_for_log(3, "temporary rate rule expired");
     assert_eq!(rules(), Value::Null);

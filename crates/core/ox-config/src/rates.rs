@@ -78,7 +78,7 @@ fn parse_scope(text: &str) -> Option<RateScope> {
     Some(match text.split_once(':') {
         _ if path::is_valid(text) => RateScope::Subtree(text.to_owned()),
         Some(("ip", range)) => {
-            RateScope::Addresses(normalize_address(range).unwrap_or_else(|| range.to_owned()))
+            RateScope::Addresses(normalize_range(range).unwrap_or_else(|| range.to_owned()))
         }
         Some((scheme, name)) if !scheme.is_empty() && !scheme.starts_with('/') => RateScope::User {
             scheme: scheme.to_owned(),
@@ -110,6 +110,14 @@ impl fmt::Display for RateScope {
             Self::User { scheme, name } => write!(f, "{scheme}:{name}"),
         }
     }
+}
+
+/// Gives each address or range one spelling, by which a rule is changed or lifted.
+fn normalize_range(text: &str) -> Option<String> {
+    normalize_address(text).or_else(|| {
+        let (address, bits) = text.rsplit_once('/')?;
+        Some(format!("{}/{bits}", normalize_address(address)?))
+    })
 }
 
 /// Returns an address as it appears in a client's `ip` identity, which is in Java's format.
