@@ -6,8 +6,8 @@ import logging
 import sys
 import time
 
-from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionLoss
+from kazoo.client import KazooClient  # type: ignore[import-untyped]
+from kazoo.exceptions import ConnectionLoss  # type: ignore[import-untyped]
 
 SESSION_TIMEOUT_S = 40
 PAUSE_S = 0.02

@@ -9,7 +9,8 @@ import org.apache.zookeeper.KeeperException;
 /**
  * Holds the lock /held, and keeps acquiring and releasing the lock /cycled. The argument is a connect string.
  *
- * <p>Prints one line for each cycle: its duration in microseconds, or the name of its error. Also prints each loss of the connection.
+ * <p>Prints one line for each cycle: its duration in microseconds, or the name of its error.
+ * Also prints each loss of the connection.
  */
 public final class LockUser {
     private static final int SESSION_TIMEOUT_MS = 15_000;

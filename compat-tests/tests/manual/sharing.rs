@@ -10,7 +10,9 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
-use compat_tests::wire::{Client, NO_AUTH, create_request_body, op, set_data_body, version_body};
+use compat_tests::wire::{
+    Client, NO_AUTH, create_request_body, op, request, set_data_body, version_body,
+};
 use ox_launch::wait_for;
 
 use super::host::Host;
@@ -95,15 +97,8 @@ pub(super) fn sharing_page_can_be_followed() -> Result<(), SkipReason> {
         ensemble.contain(abuse, "limits set");
     }
 
+    ensemble.refuse_a_request_of(&throttled, addresses[2]);
     assert_eq!(ensemble.lock_holders(), holders);
-    let errors = throttled.reports.try_iter();
-    let errors = Vec::from_iter(errors.filter(|report| report.parse::<u64>().is_err()));
-    assert!(
-        errors.iter().any(|error| error == "THROTTLEDOP"),
-        "{errors:?}"
-    );
-    let is_expected = |error: &String| matches!(error.as_str(), "THROTTLEDOP" | "QUOTAEXCEEDED");
-    assert!(errors.iter().all(is_expected), "{errors:?}");
     drop(throttled);
 
     ensemble.move_chroot(&mut page);
@@ -252,6 +247,27 @@ impl SharedEnsemble {
         print_line(format!(
             "p99, {situation}, {abuse:?}: quiet: {quiet}; flooded: {before}; contained: {during}; afterwards: {after}"
         ));
+    }
+
+    /// Uses up ten seconds of the rule on `member`, so that it refuses the client's next request.
+    fn refuse_a_request_of(&self, throttled: &Application, member: SocketAddr) {
+        let check = |report: &str| {
+            let is_expected = matches!(report, "THROTTLEDOP" | "QUOTAEXCEEDED");
+            assert!(is_expected || report.parse::<u64>().is_ok(), "{report}");
+            report == "THROTTLEDOP"
+        };
+        throttled
+            .reports
+            .try_iter()
+            .for_each(|report| _ = check(&report));
+        self.run(&self.runbook.throttle);
+        let (opcode, body) = request::multi((0..100).map(|_| request::check("/search", -1)));
+        Client::connect(member).call_expecting_success(opcode, &body);
+        wait_for("a refusal", || {
+            let mut reports = throttled.reports.try_iter();
+            reports.any(|report| check(&report)).then_some(())
+        });
+        self.run("oxkeeper cluster throttle zoo.cfg off /search");
     }
 
     fn move_chroot(&self, page: &mut Page) {

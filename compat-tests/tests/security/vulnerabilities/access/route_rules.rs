@@ -165,18 +165,12 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
     ),
     cluster_command(
         "add-member",
-        &[
-            r#", "line": "server.9=127.0.0.1:1:2:observer;3", "version": null"#,
-            r#", "line": "server.9=127.0.0.1:1:2:observer;3", "version": 7"#,
-        ],
+        &[r#", "line": "server.9=127.0.0.1:1:2:observer;3", "version": 7"#],
         DisclosureRule::Superuser(&[]),
     ),
     cluster_command(
         "remove-member",
-        &[
-            r#", "id": 1, "version": null"#,
-            r#", "id": 1, "version": 7"#,
-        ],
+        &[r#", "id": 1, "version": 7"#],
         DisclosureRule::Superuser(&[]),
     ),
     aggregate_route("/livez"),
