@@ -32,6 +32,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         shadow_frozen_with_quorum_tls_is_dropped,
         shadow_frozen_as_pid_1_is_killed,
         shadow_frozen_by_blocked_output_disconnects,
+        backup_has_no_note_for_an_oxkeeper_leader,
         shadow_and_backup_announce_a_missing_watchdog,
         shadows_and_backups_add_no_metrics_to_apache,
         shadows_and_backups_add_no_metrics_to_oxkeeper,
@@ -174,6 +175,19 @@ fn shadow_frozen_by_blocked_output_disconnects() -> Result<(), SkipReason> {
     Ok(())
 }
 
+fn backup_has_no_note_for_an_oxkeeper_leader() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper]);
+    let ensemble = plan.with_config("standaloneEnabled", "false").start()?;
+    let mut backup = command(
+        home.path(),
+        &format!("backup {} out", config_path(&ensemble, 1)),
+    );
+    let output = backup.env("OX_TEST_FALLBACKS", "1").capture();
+    assert!(!output.expect_exit(0, &[]).contains("Apache"), "{output:?}");
+    Ok(())
+}
+
 fn shadow_and_backup_announce_a_missing_watchdog() -> Result<(), SkipReason> {
     for arguments in ["backup zoo.cfg out", "trial shadow zoo.cfg --data-dir out"] {
         for has_watchdog in [cfg!(target_os = "linux"), false] {
@@ -186,8 +200,14 @@ fn shadow_and_backup_announce_a_missing_watchdog() -> Result<(), SkipReason> {
                 command.env("OX_TEST_FALLBACKS", "1");
             }
             let shadow = Shadow::launch(command, home.path().join("out"));
-            let _stream = leader.accept();
-            let log = shadow.process.read_log();
+            let mut stream = leader.accept();
+            start_synchronization(&mut stream, SNAP);
+            drop(stream);
+            let log = if arguments.starts_with("backup") {
+                shadow.wait_for_exit().text()
+            } else {
+                shadow.process.read_log()
+            };
             assert_eq!(
                 log.contains("note: if this command is frozen"),
                 !has_watchdog,

@@ -78,7 +78,6 @@ pub struct LeaderConnection {
     /// Proposals that are not yet committed.
     proposed: VecDeque<(TxnRecord, usize)>,
     is_up_to_date: bool,
-    /// Whether the leader is Oxkeeper 0.3 or later, which limits its own queue.
     is_oxkeeper: bool,
     has_tls: bool,
     /// Present while the leader would not drop a frozen learner.
@@ -242,6 +241,11 @@ impl LeaderConnection {
             has_rejection,
         }
         .into())
+    }
+
+    /// Returns whether the leader runs Oxkeeper, which limits what it queues for this connection.
+    pub fn is_oxkeeper(&self) -> bool {
+        self.is_oxkeeper
     }
 
     /// Waits for the next event. This is cancel safe.

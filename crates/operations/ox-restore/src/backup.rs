@@ -298,10 +298,8 @@ impl BackupRequest<'_> {
         };
         let of_ensemble = |mut ensemble: SourceEnsemble| {
             ensemble.voters.snapshot_timeout = arguments.snapshot_timeout.unwrap_or_default();
-            for limit in ensemble.voters.unenforced_limits() {
-                progress.print_line(&format!("note: {limit}"));
-            }
-            let (outcome, leader) = server::back_up_ensemble(ensemble, destination, since, now_ms)?;
+            let (outcome, leader) =
+                server::back_up_ensemble(ensemble, destination, since, now_ms, &progress)?;
             Ok((outcome, Origin::Leader(leader.to_string())))
         };
         match source.to_str() {

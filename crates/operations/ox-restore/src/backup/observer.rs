@@ -1,9 +1,41 @@
 //! Fetches the state of a running ensemble by joining as a temporary observer.
 
+use std::sync::Once;
+
+use ox_command::progress::ProgressIndicator;
 use ox_observer::{BACKUP_ID, LeaderConnection, LeaderEvent, VotingMembers};
 use ox_proto::{OpCode, TxnRecord, Zxid};
 use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
+
+/// The voters that one backup connects to, once or several times.
+pub(super) struct QuorumSource<'a> {
+    voters: VotingMembers,
+    progress: &'a ProgressIndicator,
+    apache_notes: Once,
+}
+
+impl<'a> QuorumSource<'a> {
+    pub(super) fn new(voters: VotingMembers, progress: &'a ProgressIndicator) -> Self {
+        Self {
+            voters,
+            progress,
+            apache_notes: Once::new(),
+        }
+    }
+
+    async fn connect(&self, after: Zxid) -> Result<LeaderConnection, CallerError> {
+        let leader = LeaderConnection::open(&self.voters, BACKUP_ID, after).await?;
+        if !leader.is_oxkeeper() {
+            self.apache_notes.call_once(|| {
+                for limit in self.voters.unenforced_limits() {
+                    self.progress.print_line(&format!("note: {limit}"));
+                }
+            });
+        }
+        Ok(leader)
+    }
+}
 
 /// The outcome of synchronizing with the leader.
 pub(super) enum SyncOutcome {
@@ -27,11 +59,11 @@ pub(super) type TransactionCallback<'a> = dyn FnMut(TxnRecord) -> Result<(), Cal
 /// Connects to the leader among `voters` as an observer and requests the transactions after the
 /// zxid `after_zxid`, or a full snapshot if `after_zxid` is zero. Returns the outcome and the leader.
 pub(super) async fn sync_from_leader(
-    voters: &VotingMembers,
+    voters: &QuorumSource<'_>,
     after_zxid: Zxid,
     on_transaction: &mut TransactionCallback<'_>,
 ) -> Result<(SyncOutcome, SourceLeader), CallerError> {
-    let mut leader = LeaderConnection::open(voters, BACKUP_ID, after_zxid).await?;
+    let mut leader = voters.connect(after_zxid).await?;
     let (mut state, mut is_log, mut digest) = (None, false, None);
     let outcome = loop {
         let event = leader.next().await;

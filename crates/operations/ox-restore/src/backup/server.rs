@@ -5,6 +5,7 @@ use std::path::Path;
 use ox_command::access::ServerTarget;
 use ox_command::four_letter_word::{query, select_server};
 use ox_command::membership::read_membership;
+use ox_command::progress::ProgressIndicator;
 use ox_command::session::background_runtime;
 use ox_config::Config;
 use ox_observer::VotingMembers;
@@ -12,7 +13,7 @@ use ox_proto::{Endpoint, TxnHeader, TxnRecord, Zxid, path};
 use ox_toolkit::logs::lacks_epoch_start;
 use ox_txnlog::{CallerError, shell_quote};
 
-use super::observer::{SourceLeader, SyncOutcome, sync_from_leader};
+use super::observer::{QuorumSource, SourceLeader, SyncOutcome, sync_from_leader};
 use crate::archive::{
     BackupArchiveWriter, BackupDestination, BackupError, BackupManifest, BackupOutcome,
     IncrementalBackupWriter,
@@ -69,12 +70,14 @@ pub(super) fn back_up_ensemble(
     destination: BackupDestination<'_>,
     base_manifest: Option<&BackupManifest>,
     now_ms: i64,
+    progress: &ProgressIndicator,
 ) -> Result<(BackupOutcome, String), CallerError> {
     let SourceEnsemble {
         name,
         config,
         voters,
     } = ensemble;
+    let voters = QuorumSource::new(voters, progress);
     let mut backup = BackupArchiveWriter::create(destination, now_ms)?;
     let runtime = background_runtime()?;
     let before = base_manifest.filter(|before| before.last_zxid() > Zxid::ZERO);
@@ -136,7 +139,7 @@ pub(super) fn back_up_ensemble(
 /// Fetches the transactions committed since an earlier backup. If the leader no longer has them, it
 /// sends a snapshot instead.
 async fn fetch_incremental_transactions(
-    voters: &VotingMembers,
+    voters: &QuorumSource<'_>,
     base_manifest: &BackupManifest,
     log: &mut IncrementalBackupWriter,
 ) -> Result<(SyncOutcome, SourceLeader), CallerError> {
@@ -185,7 +188,7 @@ async fn fetch_incremental_transactions(
 /// Fetches the header of the last transaction, which the next incremental backup needs. It must be
 /// fetched separately because the leader of an idle ensemble does not send it with the snapshot.
 async fn fetch_last_txn_header(
-    voters: &VotingMembers,
+    voters: &QuorumSource<'_>,
     last_zxid: Zxid,
 ) -> Result<Option<TxnHeader>, CallerError> {
     if last_zxid.counter() == 0 {
