@@ -353,7 +353,13 @@ impl Client {
     }
 
     /// Executes several reads in one request. The chroot is not applied to their paths.
+    ///
+    /// Fails with [`ErrorCode::BadArguments`] if a read asks for a watch, which no server would set.
     pub async fn multi_read(&self, ops: &[MultiOp]) -> Result<Vec<OpResult>, Error> {
+        let has_watch = |op: &MultiOp| matches!(op, MultiOp::GetData(read) | MultiOp::GetChildren(read) if read.watch);
+        if ops.iter().any(has_watch) {
+            return Err(Error::Server(ErrorCode::BadArguments));
+        }
         self.send_multi(OpCode::MultiRead, ops).await
     }
 

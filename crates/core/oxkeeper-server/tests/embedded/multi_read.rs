@@ -65,6 +65,20 @@ async fn is_served(client: &Client, ops: &[MultiOp]) -> TestResult<bool> {
 }
 
 #[tokio::test]
+async fn client_rejects_a_watch() -> TestResult {
+    let data = tempfile::tempdir()?;
+    let (server, client) = start_server(config(data.path(), &[])?).await?;
+    let watching = ReadRequest {
+        watch: true,
+        ..read("/byte")
+    };
+    for op in [MultiOp::GetData, MultiOp::GetChildren] {
+        assert!(!is_served(&client, &[op(read("/byte")), op(watching.clone())]).await?);
+    }
+    Ok(server.shutdown().await?)
+}
+
+#[tokio::test]
 async fn default_allows_64_mib_and_any_number_of_operations() -> TestResult {
     let data = tempfile::tempdir()?;
     let (server, client) = start_server(config(data.path(), &[])?).await?;
