@@ -2,6 +2,7 @@ import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass
 
 import java.io.PrintStream;
 import java.nio.file.Paths;
+import java.util.Arrays;
 import java.util.Collections;
 import org.junit.platform.engine.Filter;
 import org.junit.platform.engine.FilterResult;
@@ -56,6 +57,13 @@ public final class RunTests implements TestExecutionListener {
             .orElse(test.getDisplayName());
     }
 
+    /** Returns the innermost line of the test's own file that led to the error, if there is one. */
+    private static String location(Throwable error, TestIdentifier test) {
+        String file = name(test).replaceAll("\\..*", ".java");
+        return Arrays.stream(error.getStackTrace()).filter(frame -> file.equals(frame.getFileName())).findFirst()
+            .map(frame -> " at " + file + ":" + frame.getLineNumber()).orElse("");
+    }
+
     @Override
     public void executionSkipped(TestIdentifier test, String reason) {
         outcomes.println("skipped " + name(test) + ": " + reason.replace('\n', ' '));
@@ -69,7 +77,7 @@ public final class RunTests implements TestExecutionListener {
             }
             return;
         }
-        String why = result.getThrowable().map(Object::toString).orElse("").replace('\n', ' ');
+        String why = result.getThrowable().map(error -> error + location(error, test)).orElse("").replace('\n', ' ');
         String word = result.getStatus() == TestExecutionResult.Status.ABORTED ? "skipped " : "FAILED ";
         outcomes.println(word + name(test) + ": " + why);
         result.getThrowable().ifPresent(Throwable::printStackTrace);

@@ -55,7 +55,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
                 waits for, and allows 2 s after a restart for a client that may pause for 2.1 s",
         messages: &[
             "expected: <2> but was: <1>",
-            "expected: <true> but was: <false>",
+            // The wait for the reconnection, in Curator 5.9.0.
+            "but was: <false> at TestSharedCount.java:374",
         ],
         kind: Race {
             failures: 2,
@@ -106,18 +107,6 @@ pub(super) const EXCUSES: &[Excuse] = &[
         cause: "the queue reads its cached list of items before the event thread has refreshed \
                 it, and the test counts the attempt on a deleted item as a second use",
         messages: &["AssertionFailedError: [queue-"],
-        kind: Race {
-            failures: 1,
-            runs: 16,
-        },
-    },
-    // Apache: 0 of 8. With a znode replaced while a client's connection is cut, its cache or listener is
-    // wrong in 10 of 10 rounds on both servers, and those of a connected client in none.
-    Excuse {
-        tests: &["TestCuratorCacheConsistency.testConsistencyAfterSimulation"],
-        cause: "after reconnecting, CuratorCache compares only version and cversion, so it \
-                overlooks a znode that was deleted and created again in the meantime",
-        messages: &["Errors found", "A client's error handler was called"],
         kind: Race {
             failures: 1,
             runs: 16,
