@@ -135,9 +135,6 @@ FETCHED_APART := collectors matrix peers
 # The rows that the suites write for the tables of compat-tests/results.md.
 RESULTS := $(or $(OX_RESULTS),$(TARGET)/compat-results)
 
-# PART=slips is the released name of the suite operator_errors.
-override PART := $(PART:slips=operator_errors)
-
 .PHONY: compat
 compat: test-programs $(if $(filter-out flow memory pressure packages instructions growth,$(PART)),,quick)
 compat: ## run the full compatibility tests; PART=<suite> selects one suite, and ONLY=<text> some of its tests
@@ -158,12 +155,9 @@ compat-sequences: test-programs fetch ## run random operator actions on real ser
 
 # The commit of 0.8, from which a running ensemble can be upgraded, and to which it can be rolled back.
 LATEST_RELEASE := f58da443
-RELEASES := $(LATEST_RELEASE)
-# The packages and the chart are upgraded from this release.
-PREVIOUS := $(lastword $(RELEASES))
-RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
+RELEASED_BIN := $(TARGET)/oxkeeper-$(LATEST_RELEASE)
 
-$(sort $(RELEASED_BINS) $(TARGET)/oxkeeper-$(PREVIOUS) $(TARGET)/oxkeeper-$(LATEST_RELEASE)): $(TARGET)/oxkeeper-%:
+$(RELEASED_BIN): $(TARGET)/oxkeeper-%:
 	mkdir -p $@-source
 	git archive $* | tar -x -C $@-source
 	cd $@-source && cargo build --locked --no-default-features -p oxkeeper --target-dir target
@@ -171,23 +165,15 @@ $(sort $(RELEASED_BINS) $(TARGET)/oxkeeper-$(PREVIOUS) $(TARGET)/oxkeeper-$(LATE
 	rm -rf $@-source
 
 .PHONY: compat-commands
-compat-commands: test-programs $(TARGET)/oxkeeper-$(LATEST_RELEASE) ## compare every subcommand and script with the previous release; ONLY=healthy
-	OX_RELEASED_BIN=$(TARGET)/oxkeeper-$(LATEST_RELEASE) OX_RELEASED_COMMIT=$(LATEST_RELEASE) \
+compat-commands: test-programs $(RELEASED_BIN) ## compare every subcommand and script with the previous release; ONLY=healthy
+	OX_RELEASED_BIN=$(RELEASED_BIN) OX_RELEASED_COMMIT=$(LATEST_RELEASE) \
 	    $(RUN_TESTS) previous_release::$(ONLY:%=compared_%)
 
 .PHONY: compat-upgrade
 compat-upgrade: OX_LANES ?= $(or $(OX_CLUSTERS),4)
-compat-upgrade: $(if $(filter $(LATEST_RELEASE),$(RELEASES)),compat-commands)
-compat-upgrade: test-programs fetch $(RELEASED_BINS) ## run compat-commands, and test rolling upgrades from the previous release under load, and rollbacks; RELEASES=<commits>
-	for binary in $(RELEASED_BINS); do \
-	    echo "upgrading from $$binary"; \
-	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \
-	done
-	$(if $(filter $(LATEST_RELEASE),$(RELEASES)),OX_RELEASED_BIN=$(TARGET)/oxkeeper-$(LATEST_RELEASE) $(RUN_SUITES) vulnerabilities::released)
-
-.PHONY: compat-upgrade-short
-compat-upgrade-short: ## test only the upgrade from the previous release
-	$(SUBMAKE) compat-upgrade RELEASES=$(PREVIOUS)
+compat-upgrade: compat-commands fetch ## run compat-commands, and test a rolling upgrade from the previous release under load, and a rollback
+	OX_RELEASED_BIN=$(RELEASED_BIN) \
+	    $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released vulnerabilities::released
 
 # These releases of Hadoop, HBase and other applications need the security manager, which Java 24 removed.
 WITH_JAVA_17 := PATH="$(abspath $(or $(OX_CACHE),.cache))/jdk-17/lib/jvm/bin:$$PATH"

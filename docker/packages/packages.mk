@@ -47,13 +47,13 @@ dist-mirror: dist-binaries ## build the tarball under Apache's mirror file names
 
 # A binary of the previous release to package instead of building one.
 PREVIOUS_BINARY :=
-PREVIOUS_DIST := $(TARGET)/dist-$(PREVIOUS)
+PREVIOUS_DIST := $(TARGET)/dist-$(LATEST_RELEASE)
 
 $(PREVIOUS_DIST):
-	docker/packages/previous.sh $(PREVIOUS) $@ $(PREVIOUS_BINARY)
+	docker/packages/previous.sh $(LATEST_RELEASE) $@ $(PREVIOUS_BINARY)
 
 .PHONY: compat-packages
-compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## test package installation, removal and upgrade from the previous release (needs root); PREVIOUS=<commit>
+compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## test package installation, removal and upgrade from the previous release (needs root)
 	compat-tests/fetch.sh packages
 	OX_BUDGET_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \
 	    OX_DIST=$(DIST) OX_PREVIOUS_DIST=$(PREVIOUS_DIST) OXKEEPER_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \
@@ -61,8 +61,8 @@ compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## te
 
 # Needs no further build, and therefore omits the tests that require a static binary.
 .PHONY: compat-packages-short
-compat-packages-short: quick $(TARGET)/oxkeeper-$(PREVIOUS) ## test the packages with the quick build, on Debian 12 only (needs root)
+compat-packages-short: quick $(RELEASED_BIN) ## test the packages with the quick build, on Debian 12 only (needs root)
 	rm -rf $(TARGET)/dist-short
 	$(SUBMAKE) compat-packages DIST=$(TARGET)/dist-short/files DIST_BUILD=$(TARGET)/dist-short/build DIST_BINARY=$(QUICK) \
-	    PREVIOUS_DIST=$(TARGET)/dist-short-$(PREVIOUS) PREVIOUS_BINARY=$(TARGET)/oxkeeper-$(PREVIOUS) \
+	    PREVIOUS_DIST=$(TARGET)/dist-short-$(LATEST_RELEASE) PREVIOUS_BINARY=$(RELEASED_BIN) \
 	    ONLY="deb_lifecycle_on_debian_12 previous_release debian_packages member_is_ready migration_rejects"

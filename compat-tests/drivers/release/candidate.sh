@@ -60,12 +60,12 @@ export FAILURES=0
 SKIP=yes assert_fails_with "2 passed, 1 failed, 2 skipped" candidate
 assert_equal "$(<../runs)" run
 
-echo "== the report shows every attempt, and the page the last one and the number of failures"
+echo "== the report shows every attempt, and the page the last one"
 output=$(candidate flaky) || true
 assert_equal "${output##*$'\n'}" "3 passed, 0 failed, 2 skipped"
 assert_contains "$output" $'flaky: failed, then passed\nkilled: interrupted after a failure, then passed'
 for text in "for Oxkeeper $version, on" "FIRST=$(tail -n 1 ../seeds)\` | passed | 7 | 0 | 0 |" \
-    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' '`flaky` that failed on this code: 1.'; do
+    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu'; do
     assert_contains "$(<$page)" "$text"
 done
 

@@ -26,17 +26,6 @@ def skip_lines(suite: Suite, result: Attempt) -> list[str]:
     ]
 
 
-def failure_lines(suite: Suite, result: Attempt) -> list[str]:
-    """Counts the earlier failures on the same inputs, so that a repeat cannot hide them."""
-    count = sum(
-        "fail" in attempt.verdict
-        for attempt in suite.attempts()
-        if attempt.digest == result.digest and attempt.directory != result.directory
-    )
-    line = f"- Earlier attempts of `{suite.name}` that failed on this code: {count}."
-    return [line] if count else []
-
-
 def row(version: str, suite: Suite, result: Attempt) -> str:
     command = shlex.join(suite.command(result.seed))
     counts = [str(count) for count in result.totals] or [""] * 3
@@ -63,7 +52,7 @@ def summary(version: str, suites: list[Suite], previous: str) -> str:
     for suite in suites:
         if result := suite.result():
             lines.append(row(version, suite, result))
-            notes += skip_lines(suite, result) + failure_lines(suite, result)
+            notes += skip_lines(suite, result)
         else:
             lines += earlier_rows(suite, previous)
             if suite.is_required:

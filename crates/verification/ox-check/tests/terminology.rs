@@ -33,10 +33,6 @@ const REJECTED_TERMS: &[(&str, &str)] = &[
     ("watching over", "monitoring"),
 ];
 
-/// Names that are exempt from the check because they have been released and external programs
-/// depend on them.
-const ALLOWED_NAMES: &[&str] = &["PART=slips", "PART:slips"];
-
 /// Directories with build output, runtime data or files captured from other programs.
 const SKIPPED_DIRS: [&str; 5] = ["target", "data", "fixtures", "golden", "node_modules"];
 
@@ -123,9 +119,7 @@ impl TerminologyChecker {
 
     /// Returns a line number and a suggestion for each rejected term.
     fn find_rejected_terms(&self, text: &str) -> Vec<String> {
-        let allow = |text: String, name: &&str| text.replace(name, "");
-        let text = ALLOWED_NAMES.iter().fold(text.to_owned(), allow);
-        let text = split_identifiers(&text);
+        let text = split_identifiers(text);
         let describe = |captures: regex::Captures<'_>| {
             let index = captures.iter().skip(1).position(|group| group.is_some());
             let found = captures.get_match();
