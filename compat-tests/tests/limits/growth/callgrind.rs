@@ -23,15 +23,7 @@ impl ProfiledServer {
         let dumps = setup.home_dir().join("callgrind");
         fs::create_dir(&dumps).expect("create the directory");
         let output = format!("--callgrind-out-file={}/out", dumps.display());
-        let wrapper = [
-            "valgrind",
-            "--tool=callgrind",
-            "--instr-atstart=no",
-            // Valgrind's own memory starts compactions, at times that depend on the clock.
-            "--toggle-collect=<ox_server::memory::MemoryMonitor>::poll",
-            "--collect-atstart=yes",
-            &output,
-        ];
+        let wrapper = [&ox_launch::CALLGRIND[..], &["--instr-atstart=no", &output]].concat();
         let server = setup.with_wrapper(&wrapper).start()?;
         Ok(Self { server, dumps })
     }

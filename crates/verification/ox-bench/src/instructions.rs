@@ -93,14 +93,8 @@ impl Profiler<'_> {
         let dir = tempfile::tempdir_in(self.data_dir)
             .map_err(Error::io("creating the profile directory"))?;
         let file = format!("--callgrind-out-file={}/%p", dir.path().display());
-        let spec = self.spec.with_wrapper_command(&[
-            "valgrind",
-            "--tool=callgrind",
-            // Valgrind's own memory starts compactions, at times that depend on the clock.
-            "--toggle-collect=<ox_server::memory::MemoryMonitor>::poll",
-            "--collect-atstart=yes",
-            &file,
-        ]);
+        let wrapper = [&ox_launch::CALLGRIND[..], &[&file]].concat();
+        let spec = self.spec.with_wrapper_command(&wrapper);
         let cluster = Cluster::start(&spec, topology, self.data_dir)?;
         let servers = &cluster.servers()[..N];
         let mut znodes = WorkloadZnodes::create_initial_znodes(&servers[0].endpoints())?;

@@ -58,7 +58,7 @@ pub struct RecordSummary {
     pub omitted_until_ms: Option<i64>,
     /// How far the member's clock is at least ahead. Its times have been corrected by this.
     pub clock_offset_ms: i64,
-    /// Always false. Oxkeeper 0.7 takes a missing field for true.
+    /// Always false. The tools of release 0.8 require this field.
     pub lacks_losses: bool,
 }
 
