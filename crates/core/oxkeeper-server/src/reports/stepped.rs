@@ -114,7 +114,7 @@ impl Position {
                 // The ID of a closed connection may belong to another session by now.
                 if let Some((client, session, cursor)) = current
                     && connections.session_of(*client) == Some(*session)
-                    && let Some((path, _)) = watches.next_data_watch(cursor)
+                    && let Some((path, _)) = watches.next_watch(cursor)
                 {
                     writer.add_entry(ReportValue::Path(path));
                     return Some(path.len());
@@ -128,7 +128,7 @@ impl Position {
                 Some(0)
             }
             Self::WatchesByPath(cursor) => {
-                let (path, clients) = watches.next_data_watch(cursor)?;
+                let (path, clients) = watches.next_watch(cursor)?;
                 writer.begin_group(ReportValue::Path(path));
                 for session in clients.iter().filter_map(|&id| connections.session_of(id)) {
                     writer.add_entry(ReportValue::Session(session));

@@ -1,4 +1,4 @@
-//! Lists the data watches in steps, between which they may change.
+//! Lists the watches of one table in steps, between which they may change.
 //!
 //! Invariant: a watch that exists throughout is returned exactly once, because its path keeps its ID
 //! while a cursor exists.
@@ -7,14 +7,22 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::vec;
 
-use super::PathId;
+use super::{PathId, WatchTable};
 use crate::watch::{ClientId, WatchManager};
 
-/// A position in the data watch table. The table does not shrink until this is dropped.
+/// A position in the data or child watch table. The table does not shrink until this is dropped.
 #[derive(Debug)]
 pub struct WatchCursor {
     remaining: RemainingPaths,
+    is_in_child_table: bool,
     _pin: Arc<()>,
+}
+
+impl WatchCursor {
+    /// Returns whether this cursor lists child watches instead of data watches.
+    pub fn is_in_child_table(&self) -> bool {
+        self.is_in_child_table
+    }
 }
 
 #[derive(Debug)]
@@ -28,23 +36,47 @@ impl WatchManager {
     pub fn data_watch_cursor(&self) -> WatchCursor {
         WatchCursor {
             remaining: RemainingPaths::All(0..self.data.paths.len()),
+            is_in_child_table: false,
             _pin: Arc::clone(&self.data.cursors),
         }
     }
 
     /// Returns a cursor over the paths of a client's data watches, or `None` if it has none.
     pub fn client_data_watch_cursor(&self, client: ClientId) -> Option<WatchCursor> {
-        let entries = self.data.clients.get(client.as_index())?.as_ref()?;
+        self.client_watch_cursor(client, false)
+    }
+
+    /// Like [`Self::client_data_watch_cursor`], for the child watch table.
+    pub fn client_child_watch_cursor(&self, client: ClientId) -> Option<WatchCursor> {
+        self.client_watch_cursor(client, true)
+    }
+
+    fn select_table(&self, is_child_table: bool) -> &WatchTable {
+        if is_child_table {
+            &self.child
+        } else {
+            &self.data
+        }
+    }
+
+    fn client_watch_cursor(
+        &self,
+        client: ClientId,
+        is_in_child_table: bool,
+    ) -> Option<WatchCursor> {
+        let table = self.select_table(is_in_child_table);
+        let entries = table.clients.get(client.as_index())?.as_ref()?;
         let ids: Vec<_> = entries.iter().map(|entry| entry.path()).collect();
         (!ids.is_empty()).then(|| WatchCursor {
             remaining: RemainingPaths::OfClient(client, ids.into_iter()),
-            _pin: Arc::clone(&self.data.cursors),
+            is_in_child_table,
+            _pin: Arc::clone(&table.cursors),
         })
     }
 
     /// Returns the cursor's next path that is still watched, with all of its clients.
-    pub fn next_data_watch(&self, cursor: &mut WatchCursor) -> Option<(&str, &[ClientId])> {
-        let table = &self.data;
+    pub fn next_watch(&self, cursor: &mut WatchCursor) -> Option<(&str, &[ClientId])> {
+        let table = self.select_table(cursor.is_in_child_table);
         let index = match &mut cursor.remaining {
             RemainingPaths::All(indexes) => indexes.find(|&index| {
                 let watched = table.paths.get(index);
@@ -84,7 +116,7 @@ mod tests {
                 watches.data_watch_cursor()
             };
             let mut listed = Vec::new();
-            while let Some((path, clients)) = watches.next_data_watch(&mut cursor) {
+            while let Some((path, clients)) = watches.next_watch(&mut cursor) {
                 listed.extend((clients == [STAYING]).then(|| path.to_owned()));
                 if listed.len() == 100 {
                     watches.remove_client(LEAVING);
