@@ -44,7 +44,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use denials::DenialLimiter;
 use preferred_leader::PreferencePolicy;
-use report::MemberReports;
+use report::Collection;
 
 pub use backup::ImageState;
 pub use client::{CallError, Credentials, ImageReceiver, Response, send_command};
@@ -97,8 +97,8 @@ pub(crate) struct ClusterService {
     preference: parking_lot::Mutex<PreferencePolicy>,
     /// The earliest time of the next query to all members.
     next_query: Mutex<Instant>,
-    /// The latest reports of all members, and when their collection began.
-    latest_reports: Mutex<Option<(Instant, Arc<MemberReports>)>>,
+    /// The latest collection of all members' reports, which may not have begun yet.
+    latest_collection: parking_lot::Mutex<Option<Arc<Collection>>>,
 }
 
 /// The reason why a member did not provide a result.
@@ -149,7 +149,7 @@ impl ClusterService {
             preflight_lock: Arc::default(),
             preference: parking_lot::Mutex::default(),
             next_query: Mutex::new(Instant::now()),
-            latest_reports: Mutex::default(),
+            latest_collection: parking_lot::Mutex::default(),
         });
         let handler = Arc::clone(&service);
         host.context.control.set_handler(move |request| {

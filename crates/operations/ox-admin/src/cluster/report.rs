@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ox_metrics::{REPORTED_VERSION, process};
 use ox_proto::ServerId;
@@ -10,7 +11,8 @@ use ox_replica::ServerMode;
 use ox_server::health::{Problem, ServerHealth};
 use ox_server::service::{MemberCallError, ServerStatus, wall_ms};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep_until};
 
 use super::digests::{DigestSamples, compare_digests};
 use super::disclosure::HiddenFields;
@@ -26,6 +28,10 @@ const MAX_REPORTED_DIGESTS: usize = 80;
 
 /// The clock offset above which a member is degraded.
 const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
+
+/// The minimum interval between the starts of overlapping collections. It limits how many of the
+/// member channel's calls can wait for a member that does not respond.
+const COLLECTION_SPACING: Duration = Duration::from_millis(250);
 
 /// A member's status, and what it knows about the others.
 #[derive(Default, Serialize, Deserialize)]
@@ -63,7 +69,29 @@ pub(super) struct TransferReadiness {
 }
 
 /// The response of each member, by ID.
-pub(super) type MemberReports = Vec<(Option<i64>, Result<MemberReport, MemberError>)>;
+type MemberReports = Vec<(Option<i64>, Result<MemberReport, MemberError>)>;
+
+/// One query for the reports of all members.
+pub(super) struct Collection {
+    start: Instant,
+    reports: OnceCell<Arc<MemberReports>>,
+}
+
+impl Collection {
+    /// Returns a collection that begins now or later, without waiting for earlier ones to end.
+    fn join(latest: &mut Option<Arc<Self>>) -> Arc<Self> {
+        let now = Instant::now();
+        let start = match latest {
+            Some(latest) if latest.start > now => return Arc::clone(latest),
+            Some(latest) if !latest.reports.initialized() => {
+                now.max(latest.start + COLLECTION_SPACING)
+            }
+            _ => now,
+        };
+        let reports = OnceCell::new();
+        Arc::clone(latest.insert(Arc::new(Self { start, reports })))
+    }
+}
 
 impl ClusterService {
     /// Returns the current status of all members. Unless the caller is privileged, the whitelists of
@@ -97,22 +125,17 @@ impl ClusterService {
         (self.combine_reports(&results, None), readiness.collect())
     }
 
-    /// Asks all members for their reports. Concurrent callers share one collection.
+    /// Asks all members for their reports. Callers share a collection that has not begun yet.
     async fn collect_reports(self: &Arc<Self>) -> Arc<MemberReports> {
-        let requested = Instant::now();
-        let mut latest = self.latest_reports.lock().await;
-        if let Some((started, reports)) = &*latest
-            && *started > requested
-        {
-            return Arc::clone(reports);
-        }
-        let started = Instant::now();
-        let asked_ms = wall_ms();
-        let mut reports = self.ask_all(MemberRequest::Status).await;
-        compare_clocks(&mut reports, asked_ms..=wall_ms());
-        let reports = Arc::new(reports);
-        *latest = Some((started, Arc::clone(&reports)));
-        reports
+        let collection = Collection::join(&mut self.latest_collection.lock());
+        let collect = || async {
+            sleep_until(collection.start).await;
+            let asked_ms = wall_ms();
+            let mut reports = self.ask_all(MemberRequest::Status).await;
+            compare_clocks(&mut reports, asked_ms..=wall_ms());
+            Arc::new(reports)
+        };
+        Arc::clone(collection.reports.get_or_init(collect).await)
     }
 
     fn combine_reports(
