@@ -1,5 +1,7 @@
 //! One entry of a timeline.
 
+use std::collections::BTreeSet;
+
 use ox_server::events::Event;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,9 @@ pub struct TimelineEntry {
     /// The series that this event ends, including the event itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repetitions: Option<Repetitions>,
+    /// The sessions of the events in `repetitions`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub sessions: BTreeSet<String>,
     /// Whether the `repetitions` of a later entry include this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_folded: bool,
@@ -42,6 +47,7 @@ impl TimelineEntry {
             text: event.describe(),
             event,
             repetitions: None,
+            sessions: BTreeSet::new(),
             is_folded: false,
         }
     }

@@ -112,10 +112,9 @@ impl ClusterService {
         for &(member, record) in &records {
             let omitted = record.iter().flat_map(|record| &record.omitted);
             let shown = omitted.filter(|series| is_shown(member, &series.latest));
-            timeline.events.extend(shown.map(|series| TimelineEntry {
-                repetitions: (series.repetitions.count > 1).then_some(series.repetitions),
-                ..TimelineEntry::new(member, series.latest.clone())
-            }));
+            timeline
+                .events
+                .extend(shown.map(|series| series.to_entry(member)));
         }
         timeline.events.sort_by_key(|entry| entry.event.time_ms);
         repetitions::fold(&mut timeline.events);

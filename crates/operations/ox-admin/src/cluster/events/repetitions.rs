@@ -2,7 +2,7 @@
 //!
 //! Invariant: folding marks entries, and removes none.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use ox_server::events::{Category, Event, EventKind};
@@ -60,6 +60,23 @@ pub(super) struct OmittedSeries {
     pub(super) latest: Event,
     #[serde(flatten)]
     pub(super) repetitions: Repetitions,
+    #[serde(default)]
+    sessions: BTreeSet<String>,
+}
+
+impl OmittedSeries {
+    pub(super) fn to_entry(&self, member: Option<i64>) -> TimelineEntry {
+        let mut entry = TimelineEntry::new(member, self.latest.clone());
+        if self.repetitions.count > 1 {
+            entry.repetitions = Some(self.repetitions);
+            entry.sessions.clone_from(&self.sessions);
+        }
+        entry
+    }
+}
+
+fn session_of(event: &Event) -> Option<String> {
+    event.session.map(|id| id.to_string())
 }
 
 /// Summarizes events, which must be newest first. So are the series.
@@ -69,15 +86,21 @@ pub(super) fn summarize(events: Vec<Event>) -> Vec<OmittedSeries> {
     for event in events {
         let key = SeriesKey::of(None, &event);
         if let Some(&index) = key.as_ref().and_then(|key| open.get(key))
-            && let OmittedSeries { repetitions, .. } = &mut series[index]
+            && let OmittedSeries {
+                repetitions,
+                sessions,
+                ..
+            } = &mut series[index]
             && repetitions.first_ms - event.time_ms <= MAX_GAP_MS
         {
             repetitions.count += 1;
             repetitions.first_ms = event.time_ms;
+            sessions.extend(session_of(&event));
         } else {
             open.extend(key.map(|key| (key, series.len())));
             series.push(OmittedSeries {
                 repetitions: Repetitions::single(event.time_ms),
+                sessions: BTreeSet::from_iter(session_of(&event)),
                 latest: event,
             });
         }
@@ -123,7 +146,18 @@ pub(super) fn fold(entries: &mut [TimelineEntry]) {
             earlier
                 .iter()
                 .for_each(|index| entries[*index].is_folded = true);
+            let mut sessions = BTreeSet::new();
+            for entry in series.iter().map(|index| &entries[*index]) {
+                sessions.extend(
+                    entry
+                        .sessions
+                        .iter()
+                        .cloned()
+                        .chain(session_of(&entry.event)),
+                );
+            }
             entries[*last].repetitions = Some(Repetitions { count, first_ms });
+            entries[*last].sessions = sessions;
         }
     }
 }
@@ -201,11 +235,23 @@ mod tests {
         let mut events: Vec<_> = (1..=90).map(|second| refusal(second, 7, "limit")).collect();
         let kept = events.split_off(88).into_iter();
         events.reverse();
-        let omitted = summarize(events).into_iter().map(|series| TimelineEntry {
-            repetitions: Some(series.repetitions),
-            ..TimelineEntry::new(None, series.latest)
-        });
+        let omitted = summarize(events)
+            .into_iter()
+            .map(|series| series.to_entry(None));
         let entries = omitted.chain(kept.map(|event| TimelineEntry::new(None, event)));
         assert_eq!(shown(entries.collect()), [(90, 90, 1)]);
+    }
+
+    #[test]
+    fn series_names_the_sessions_of_its_folded_and_omitted_events() {
+        let event = |second| {
+            let mut event = refusal(second, 7, "limit");
+            event.session = Some(ox_proto::SessionId(second));
+            event
+        };
+        let mut entries = vec![summarize(vec![event(2), event(1)])[0].to_entry(None)];
+        entries.extend([3, 4].map(|second| TimelineEntry::new(None, event(second))));
+        fold(&mut entries);
+        assert!(entries[2].sessions.iter().eq(["0x1", "0x2", "0x3", "0x4"]));
     }
 }
