@@ -1,15 +1,53 @@
-//! Converts and validates the ACL of an edit.
+//! Converts ACLs from and to JSON, and validates the ACL of an edit.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;
 use ox_proto::{Acl, ErrorCode, Id};
 use ox_server::service::ServerContext;
-use ox_toolkit::acl::PERMISSION_LETTERS;
-use serde::Deserialize;
+use ox_toolkit::acl::{PERMISSION_LETTERS, format_permissions};
+use serde::{Deserialize, Serialize};
 
 use super::api::ApiError;
 use crate::caller::Caller;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AclJson {
+    scheme: String,
+    id: String,
+    /// The permissions in zkCli notation, such as `cdrwa`.
+    permissions: String,
+}
+
+impl From<Acl> for AclJson {
+    fn from(entry: Acl) -> Self {
+        Self {
+            permissions: format_permissions(entry.perms),
+            scheme: entry.id.scheme,
+            id: entry.id.id,
+        }
+    }
+}
+
+impl AclJson {
+    pub(super) fn into_acl(self) -> Result<Acl, ApiError> {
+        Ok(Acl {
+            perms: parse_permissions(&self.permissions)?,
+            id: Id::new(self.scheme, self.id),
+        })
+    }
+}
+
+/// Returns the identities that the `auth` scheme stands for, as `scheme:name` without any hash.
+pub(super) fn name_identities(caller: &Caller) -> Vec<String> {
+    let name = |id: &Id| match id.scheme.as_str() {
+        "digest" => Some(format!("digest:{}", id.id.split(':').next()?)),
+        "ip" | "super" => None,
+        scheme => (!id.id.is_empty()).then(|| format!("{scheme}:{}", id.id)),
+    };
+    caller.ids().iter().filter_map(name).collect()
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -71,13 +109,19 @@ pub(super) fn resolve_edited_acl(
     Ok(acl)
 }
 
-/// Hashes a `digest` entry's password, or checks that a new entry already has a hash.
+/// Hashes a `digest` entry's password, and rejects a new entry that nobody could sign in with.
 fn resolve_id(
     context: &ServerContext,
     entry: EditedEntry,
     current: &[Acl],
 ) -> Result<Id, ApiError> {
     let mut id = Id::new(entry.scheme, entry.id);
+    if entry.password.is_none() && current.iter().any(|existing| existing.id == id) {
+        return Ok(id);
+    }
+    if id.scheme == "sasl" {
+        require_typable("user name", &id.id)?;
+    }
     let Some(algorithm) = context
         .security
         .auth
@@ -92,18 +136,46 @@ fn resolve_id(
     };
     match (id.id.split_once(':'), entry.password) {
         (None, Some(password)) => {
+            require_typable("user name", &id.id)?;
+            require_typable("password", &password)?;
             let credentials = format!("{}:{password}", id.id);
             let hash = algorithm.hash_credentials(credentials.as_bytes());
             id.id = format!("{}:{hash}", id.id);
             Ok(id)
         }
-        (Some((_, hash)), None) if is_hash(hash) => Ok(id),
-        (_, None) if current.iter().any(|existing| existing.id == id) => Ok(id),
+        (Some((user, hash)), None) if is_hash(hash) => {
+            require_typable("user name", user)?;
+            let suffix = format!(":{hash}");
+            let has_hash =
+                |other: &Acl| other.id.scheme == "digest" && other.id.id.ends_with(&suffix);
+            if current.iter().any(has_hash) {
+                return Err(ApiError::bad_request(format!(
+                    "Invalid digest entry: the hash belongs to another user name. Enter \
+                     digest:{user} and a password"
+                )));
+            }
+            Ok(id)
+        }
         _ => Err(ApiError::bad_request(
             "Invalid digest entry: enter digest:USER and a password, or digest:USER:HASH with a hash \
              of this server's digestAlg",
         )),
     }
+}
+
+/// Rejects credentials that are probably mistyped, or that an `Authorization` header cannot carry.
+fn require_typable(what: &str, text: &str) -> Result<(), ApiError> {
+    let problem = if text.is_empty() {
+        "is empty"
+    } else if text.trim() != text {
+        "starts or ends with whitespace"
+    } else if text.contains(char::is_control) {
+        "contains a control character"
+    } else {
+        return Ok(());
+    };
+    let reason = format!("Invalid ACL entry: the {what} {problem}");
+    Err(ApiError::bad_request(reason))
 }
 
 fn parse_permissions(letters: &str) -> Result<i32, ApiError> {

@@ -8,12 +8,12 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 use ox_jute::Jute;
 use ox_proto::{
-    Acl, CreateMode, CreateRequest, CreateResponse, DeleteRequest, ErrorCode, Id, OpCode,
-    PathRequest, SetAclRequest, SetDataRequest, Zxid,
+    CreateMode, CreateRequest, CreateResponse, DeleteRequest, ErrorCode, OpCode, PathRequest,
+    SetAclRequest, SetDataRequest, Zxid,
 };
 use serde::Deserialize;
 
-use super::acl::{EditedEntry, resolve_edited_acl};
+use super::acl::{AclJson, EditedEntry, resolve_edited_acl};
 use super::api::{ApiError, ConsoleState, are_writes_enabled, parse_zxid, to_json};
 use super::subtree;
 use crate::caller::Caller;
@@ -31,8 +31,7 @@ enum WriteRequest {
         path: String,
         data: String,
         kind: ZnodeKind,
-        /// Whether to restrict the new znode's ACL to its creator.
-        private: bool,
+        acl: Vec<AclJson>,
     },
     Set {
         path: String,
@@ -52,7 +51,13 @@ enum WriteRequest {
         czxid: Option<String>,
     },
     /// Deletes the next batch of a subtree. `zxid` is from the subtree's preview.
-    DeleteAll { path: String, zxid: String },
+    DeleteAll {
+        path: String,
+        zxid: String,
+        /// Whether to delete nothing if any part of the subtree has changed since the preview.
+        #[serde(default)]
+        keep_changed: bool,
+    },
     Delete {
         path: String,
         version: i32,
@@ -110,16 +115,11 @@ async fn apply_write(
             path,
             data,
             kind,
-            private,
+            acl,
         } => {
-            let acl = if private {
-                Acl {
-                    perms: Acl::ALL,
-                    id: Id::new("auth", ""),
-                }
-            } else {
-                Acl::world(Acl::ALL)
-            };
+            let acl = acl
+                .into_iter()
+                .map(|entry| entry.into_acl().map(Into::into));
             let (op, mode) = match kind {
                 ZnodeKind::Persistent => (OpCode::Create, CreateMode::Persistent),
                 ZnodeKind::Sequential => (OpCode::Create, CreateMode::PersistentSequential),
@@ -128,7 +128,7 @@ async fn apply_write(
             let request = CreateRequest {
                 path: path.clone(),
                 data: Some(decode_base64(&data)?),
-                acl: Some(vec![acl.into()]),
+                acl: Some(acl.collect::<Result<_, _>>()?),
                 flags: mode.flags(),
             };
             request.encode(&mut record);
@@ -166,9 +166,18 @@ async fn apply_write(
             request.encode(&mut record);
             (OpCode::SetAcl, path)
         }
-        WriteRequest::DeleteAll { path, zxid } => {
-            let progress =
-                subtree::delete_next_batch(console, caller, path, parse_zxid(&zxid)?).await?;
+        WriteRequest::DeleteAll {
+            path,
+            zxid,
+            keep_changed,
+        } => {
+            let previewed = parse_zxid(&zxid)?;
+            if keep_changed {
+                catch_up_with_leader(console, caller, &path).await?;
+                subtree::require_unchanged(console, caller.clone(), path.clone(), previewed)
+                    .await?;
+            }
+            let progress = subtree::delete_next_batch(console, caller, path, previewed).await?;
             return Ok(to_json(&progress));
         }
         WriteRequest::Delete {
@@ -213,14 +222,7 @@ async fn require_same_znode(
     };
     let context = &*console.context;
     let refused = |error| ApiError::from_code(error, path);
-    // This member may lag behind the leader.
-    if context.config.ensemble.is_some() {
-        let mut record = Vec::new();
-        let path = path.to_owned();
-        PathRequest { path }.encode(&mut record);
-        let synced = caller.execute_write(&console.core, OpCode::Sync, record);
-        synced.await?.check_error_code().map_err(refused)?;
-    }
+    catch_up_with_leader(console, caller, path).await?;
     let database = context.storage.database.read();
     match database.tree.get_node(path) {
         None => Err(refused(ErrorCode::NoNode)),
@@ -231,6 +233,25 @@ async fn require_same_znode(
         }
         Some(_) => Ok(()),
     }
+}
+
+/// Waits until this member has applied the writes that the leader has committed.
+async fn catch_up_with_leader(
+    console: &ConsoleState,
+    caller: &Caller,
+    path: &str,
+) -> Result<(), ApiError> {
+    if console.context.config.ensemble.is_none() {
+        return Ok(());
+    }
+    let mut record = Vec::new();
+    let request = PathRequest {
+        path: path.to_owned(),
+    };
+    request.encode(&mut record);
+    let synced = caller.execute_write(&console.core, OpCode::Sync, record);
+    let outcome = synced.await?.check_error_code();
+    outcome.map_err(|error| ApiError::from_code(error, path))
 }
 
 fn decode_base64(data: &str) -> Result<Bytes, ApiError> {

@@ -9,6 +9,7 @@ use ox_replica::ServerMode;
 use ox_server::service::{ServerContext, ServerStatus, wall_ms};
 use serde::Serialize;
 
+use super::acl::name_identities;
 use super::api::{ConsoleState, QueryString, are_writes_enabled};
 use crate::caller::Caller;
 use crate::cluster::ClusterStatus;
@@ -30,6 +31,8 @@ pub(super) struct ServerOverview {
     cluster: Option<ClusterStatus>,
     may_change: bool,
     password_verified: bool,
+    /// The caller's own identities, including that of its certificate.
+    identities: Vec<String>,
     counts: ResourceCounts,
 }
 
@@ -95,6 +98,7 @@ pub(super) async fn build_server_overview(
         cluster,
         may_change: are_writes_enabled(context),
         password_verified: caller.is_some_and(Caller::is_password_verified),
+        identities: caller.map(name_identities).unwrap_or_default(),
         counts: collect_resource_counts(context, &status, shows_metrics),
     }
 }

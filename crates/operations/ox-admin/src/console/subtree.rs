@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::api::{ApiError, ConsoleState};
 use crate::caller::Caller;
 
-/// The time limit for a preview.
+/// The time limit for a preview, and for the check that it still applies.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of paths listed in a preview.
@@ -63,6 +63,7 @@ struct Visited {
 struct Details {
     length: usize,
     is_ephemeral: bool,
+    modified: Zxid,
 }
 
 pub(super) async fn preview_subtree(
@@ -91,11 +92,7 @@ pub(super) async fn preview_subtree(
             if shallowest.len() > MAX_PREVIEW_PATHS {
                 shallowest.pop_last();
             }
-            if started.elapsed() < PREVIEW_TIMEOUT && !token.is_cancelled() {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_in_time(started, &token)
         })?;
         preview.is_complete = flow.is_continue();
         preview.paths = shallowest.into_iter().map(|(_, path)| path).collect();
@@ -103,6 +100,64 @@ pub(super) async fn preview_subtree(
         Ok(preview)
     };
     console.run_blocking(preview).await?
+}
+
+/// Fails if a znode has been created since the preview with the zxid `previewed`. Otherwise asks for
+/// confirmation, with status 428, if a value that the caller may read has or may have changed.
+pub(super) async fn require_unchanged(
+    console: &ConsoleState,
+    caller: Caller,
+    root: String,
+    previewed: Zxid,
+) -> Result<(), ApiError> {
+    let context = Arc::clone(&console.context);
+    let check = move |token: CancellationToken| {
+        let started = Instant::now();
+        let (mut created, mut modified, mut modified_count) = (None, None, 0);
+        let flow = walk_children_first(&context, &caller, &root, |znode| {
+            if znode.created > previewed {
+                created = Some(znode.path);
+                return ControlFlow::Break(());
+            }
+            if znode
+                .details
+                .is_some_and(|details| details.modified > previewed)
+            {
+                modified = Some(znode.path);
+                modified_count += 1;
+            }
+            continue_in_time(started, &token)
+        })?;
+        let reason = match (created, modified) {
+            (Some(path), _) => return Err(created_after_preview(&path)),
+            (None, Some(path)) if modified_count == 1 => {
+                format!("A value was changed after the preview: {path}")
+            }
+            (None, Some(path)) => {
+                format!("{modified_count} values were changed after the preview, including {path}")
+            }
+            (None, None) if flow.is_break() => {
+                "The subtree is too large to check for values that changed after the preview"
+                    .to_owned()
+            }
+            (None, None) => return Ok(()),
+        };
+        Err(ApiError::new(StatusCode::PRECONDITION_REQUIRED, reason))
+    };
+    console.run_blocking(check).await?
+}
+
+fn continue_in_time(started: Instant, token: &CancellationToken) -> ControlFlow<()> {
+    if started.elapsed() < PREVIEW_TIMEOUT && !token.is_cancelled() {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
+    }
+}
+
+fn created_after_preview(path: &str) -> ApiError {
+    let reason = format!("Znode was created after the preview: {path}");
+    ApiError::new(StatusCode::CONFLICT, reason)
 }
 
 /// Atomically deletes the next batch of a subtree's znodes. `previewed` is the preview's zxid.
@@ -123,8 +178,7 @@ pub(super) async fn delete_next_batch(
         ControlFlow::Continue(())
     })?;
     if let Some(new) = batch.iter().find(|znode| znode.created > previewed) {
-        let reason = format!("Znode was created after the preview: {}", new.path);
-        return Err(ApiError::new(StatusCode::CONFLICT, reason));
+        return Err(created_after_preview(&new.path));
     }
     let delete = |znode: &Visited| {
         MultiOp::Delete(DeleteRequest {
@@ -199,6 +253,7 @@ fn walk_children_first(
                     details: is_readable.then(|| Details {
                         length: node.data().map_or(0, <[u8]>::len),
                         is_ephemeral: matches!(owner, OwnerKind::Ephemeral(_)),
+                        modified: Zxid(stat.mzxid),
                     }),
                     created: Zxid(stat.czxid),
                 })

@@ -3,14 +3,15 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ox_proto::{
-    GetAclResponse, GetDataResponse, PathRequest, ReadOperation, ReadRequest, Stat, WatcherType,
+    Acl, GetAclResponse, GetDataResponse, PathRequest, ReadOperation, ReadRequest, Stat,
+    WatcherType,
 };
 use ox_server::service::ServerContext;
 use ox_session::{ClientId, WatchManager};
-use ox_toolkit::acl::format_permissions;
 use ox_tree::{OwnerKind, owner_kind};
 use serde::Serialize;
 
+use super::acl::{AclJson, name_identities};
 use super::api::{ApiError, are_writes_enabled};
 use crate::caller::Caller;
 use crate::cluster::watches::watch_kinds;
@@ -39,6 +40,10 @@ pub(super) struct ZnodeDetails {
     /// Whether this znode's ACL proves the caller's password.
     password_verified: bool,
     may_change: bool,
+    /// Whether the caller has the admin permission, and so sees the ACL with its hashes.
+    may_administer: bool,
+    /// The identities that a private child would be restricted to.
+    identities: Vec<String>,
     /// The last transaction on any znode. While it stays the same, the children have not changed.
     last_zxid: String,
 }
@@ -84,14 +89,6 @@ impl From<&Stat> for StatJson {
     }
 }
 
-#[derive(Serialize)]
-struct AclJson {
-    scheme: String,
-    id: String,
-    /// The permissions in zkCli notation, such as `cdrwa`.
-    permissions: String,
-}
-
 pub(super) fn get_znode_details(
     context: &ServerContext,
     caller: &Caller,
@@ -109,15 +106,9 @@ pub(super) fn get_znode_details(
         path: path.to_owned(),
     };
     let acl = caller.execute_read(context, &database, ReadOperation::GetAcl(request));
-    let acl = acl.ok().map(|response: GetAclResponse| {
-        let entries = response.acl.into_iter();
-        let shown = entries.map(|entry| AclJson {
-            permissions: format_permissions(entry.perms),
-            scheme: entry.id.scheme,
-            id: entry.id.id,
-        });
-        shown.collect()
-    });
+    let acl = acl
+        .ok()
+        .map(|response: GetAclResponse| response.acl.into_iter().map(AclJson::from).collect());
     let owner = database
         .tree
         .get_node(path)
@@ -136,6 +127,10 @@ pub(super) fn get_znode_details(
     let watches = is_privileged.then(|| database.watches.clients_watching(path).count());
     let password_verified = (database.tree.get_node(path))
         .is_some_and(|node| caller.is_password_verified_by(context, node.acl()));
+    let auth = &context.security.auth;
+    let node = database.tree.get_node(path);
+    let may_administer =
+        node.is_some_and(|node| auth.has_permission(node.acl(), Acl::ADMIN, caller.ids()));
     let covering = is_privileged.then(|| covering_watches(&database.watches, path));
     let last_zxid = database.tree.last_zxid();
     drop(database);
@@ -173,6 +168,8 @@ pub(super) fn get_znode_details(
             .map(|ensemble| ensemble.id.0),
         password_verified,
         may_change: are_writes_enabled(context),
+        may_administer,
+        identities: name_identities(caller),
         last_zxid: last_zxid.to_string(),
     })
 }
