@@ -14,6 +14,7 @@ mod exporter;
 mod health;
 mod http;
 mod json;
+mod paging;
 mod prometheus;
 
 use std::net::SocketAddr;

@@ -148,8 +148,7 @@ impl Caller {
         self.may_read(context, &[Acl::world(0)])
     }
 
-    /// Returns whether ACLs let the caller discover `path` by listing children, starting at its
-    /// ancestor `start_path`. Returns `false` if the path does not exist.
+    /// Applies [`may_discover_path`] to the caller's identities.
     pub(crate) fn may_discover_path(
         &self,
         context: &ServerContext,
@@ -157,20 +156,30 @@ impl Caller {
         start_path: &str,
         path: &str,
     ) -> bool {
-        if self.bypasses_acls(context) {
-            return true;
-        }
-        if tree.get_node(path).is_none() {
+        self.bypasses_acls(context) || may_discover_path(context, &self.ids, tree, start_path, path)
+    }
+}
+
+/// Returns whether ACLs let a client with `ids` discover `path` by listing children, starting at
+/// its ancestor `start_path`. Returns `false` if the path does not exist.
+pub(crate) fn may_discover_path(
+    context: &ServerContext,
+    ids: &[Id],
+    tree: &DataTree,
+    start_path: &str,
+    path: &str,
+) -> bool {
+    if tree.get_node(path).is_none() {
+        return false;
+    }
+    let auth = &context.security.auth;
+    let mut ancestor = path;
+    while ancestor.len() > start_path.len() {
+        ancestor = path::parent_path(ancestor);
+        let node = tree.get_node(ancestor);
+        if !node.is_some_and(|node| auth.has_permission(node.acl(), Acl::READ, ids)) {
             return false;
         }
-        let mut ancestor = path;
-        while ancestor.len() > start_path.len() {
-            ancestor = path::parent_path(ancestor);
-            let node = tree.get_node(ancestor);
-            if !node.is_some_and(|node| self.may_read(context, node.acl())) {
-                return false;
-            }
-        }
-        true
     }
+    true
 }

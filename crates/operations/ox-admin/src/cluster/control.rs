@@ -20,6 +20,7 @@ use super::member::MemberRequest;
 use super::membership::MembershipChange;
 use super::token::Proof;
 use super::{ClusterService, EncodedResult, MemberError, encode_outcome, encode_result};
+use crate::paging::Cursor;
 
 /// The maximum number of entries in a list of sessions or lock contenders.
 const MAX_LIST_LEN: usize = 50_000;
@@ -281,7 +282,8 @@ impl ClusterService {
             Command::Status => encode_result(self.collect_status(is_privileged).await),
             Command::Sessions { filter, limit } => {
                 let limit = MAX_LIST_LEN.min(*limit);
-                encode_result(self.list_sessions(filter, None, limit).await)
+                let (list, _) = self.list_sessions(filter, &Cursor::First, limit).await;
+                encode_result(list)
             }
             Command::Events(query) => encode_result(self.collect_events_with_details(*query).await),
             Command::PathUsers { path, recursive } => {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::{EventQuery, read_own_record};
 use super::preferred_leader::LeadershipOffer;
+use super::watch_page::WatchQuery;
 use super::{ClusterService, EncodedResult, QUERY_TIMEOUT, encode_outcome, encode_result};
 
 /// How long requests are counted for [`MemberRequest::Activity`].
@@ -32,9 +33,7 @@ pub enum MemberRequest {
     Connections {
         sessions: Option<Vec<i64>>,
     },
-    Watches {
-        session: i64,
-    },
+    Watches(WatchQuery),
     Activity,
     Events(EventQuery),
     /// Reports the recent requests of the session or the client that the query names.
@@ -70,7 +69,7 @@ impl MemberRequest {
         match self {
             Self::Status
             | Self::Connections { .. }
-            | Self::Watches { .. }
+            | Self::Watches(_)
             | Self::Events(_)
             | Self::Requests(_)
             | Self::PathUsers { .. }
@@ -109,9 +108,7 @@ impl ClusterService {
             MemberRequest::Connections { sessions } => {
                 encode_result(self.own_connections(sessions))
             }
-            MemberRequest::Watches { session } => {
-                encode_result(self.own_watches(SessionId(session)))
-            }
+            MemberRequest::Watches(query) => encode_result(self.own_watches(query).await),
             MemberRequest::Activity => encode_result(self.sample_own_activity().await),
             MemberRequest::Events(query) => encode_result(read_own_record(&self.context, &query)),
             MemberRequest::Requests(query) => encode_result(self.own_clients(&query).await),

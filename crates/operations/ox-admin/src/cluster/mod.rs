@@ -30,6 +30,7 @@ mod status_json;
 mod throttle;
 mod token;
 mod top;
+mod watch_page;
 pub(crate) mod watches;
 
 use std::sync::Arc;

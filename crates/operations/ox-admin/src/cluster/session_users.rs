@@ -8,7 +8,7 @@ use ox_server::events::EventKind;
 use super::ClusterService;
 use super::member::MemberRequest;
 
-/// The users of each session, as `scheme:name`.
+/// The users of each session, as `scheme:name`. The list is empty if the client did not authenticate.
 type UsersBySession = BTreeMap<i64, Vec<String>>;
 
 impl ClusterService {
@@ -19,16 +19,19 @@ impl ClusterService {
     ) -> UsersBySession {
         let request = MemberRequest::SessionUsers { sessions };
         let results = self.ask_all::<UsersBySession>(request).await.into_iter();
-        results
-            .flat_map(|(_, users)| users.unwrap_or_default())
-            .collect()
+        merge(results.flat_map(|(_, users)| users.unwrap_or_default()))
     }
 
     pub(super) fn own_session_users(&self, sessions: &BTreeSet<i64>) -> UsersBySession {
-        // A refused client has not proved that the session is its own.
         let events = self.context.events.select(|event| {
-            event.session.is_some_and(|id| sessions.contains(&id.0))
-                && !matches!(event.kind, EventKind::Refused { .. })
+            let has_all_users = match event.kind {
+                // A refused client has not proved that the session is its own.
+                EventKind::Refused { .. } => false,
+                EventKind::Disconnected(_) | EventKind::SessionClosed => event.client.is_some(),
+                // Any other event may precede the authentication, or come from another member's client.
+                _ => !event.users.is_empty(),
+            };
+            has_all_users && event.session.is_some_and(|id| sessions.contains(&id.0))
         });
         let recorded = events
             .into_iter()
@@ -37,10 +40,21 @@ impl ClusterService {
         let open = open
             .iter()
             .map(|client| (client.session_id(), client.users()));
-        recorded
+        let known = recorded
             .chain(open)
-            .filter_map(|(session, users)| Some((session?.0, users)))
-            .filter(|(session, users)| sessions.contains(session) && !users.is_empty())
-            .collect()
+            .filter_map(|(session, users)| Some((session?.0, users)));
+        merge(known.filter(|(session, _)| sessions.contains(session)))
     }
+}
+
+/// Keeps the last users of each session, preferring those of an authenticated connection.
+fn merge(connections: impl Iterator<Item = (i64, Vec<String>)>) -> UsersBySession {
+    let mut merged = UsersBySession::new();
+    for (session, users) in connections {
+        let known = merged.entry(session).or_default();
+        if !users.is_empty() {
+            *known = users;
+        }
+    }
+    merged
 }

@@ -8,17 +8,17 @@ use ox_toolkit::client_ids::{matches_client_address, parse_client_address, parse
 use serde::{Deserialize, Serialize};
 
 use super::member::MemberRequest;
+use super::watch_page::{WatchQuery, WatchResponse};
 use super::watches::WatchedPaths;
 use super::{ClusterService, KilledSession, MemberError, describe_missing};
+use crate::caller::Caller;
+use crate::paging::{Cursor, PageBuilder, PagePosition};
 
 /// The maximum number of connections that a member reports.
 const MAX_CONNECTIONS: usize = 50_000;
 
 /// The maximum number of session IDs in a request. Above it, all connections are requested.
 const MAX_REQUESTED_SESSIONS: usize = 1000;
-
-/// The maximum number of watched paths that a member reports for a session.
-const MAX_WATCHED_PATHS: usize = 4096;
 
 /// A session and its client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,11 +45,14 @@ pub struct SessionSummary {
 pub struct SessionList {
     pub sessions: Vec<SessionSummary>,
     pub total: usize,
-    /// The number of sessions after the cursor that match the filter.
+    /// The number of sessions that match the filter.
     pub matching: usize,
     /// The members whose clients are missing from the result, and why.
     pub missing: Vec<String>,
 }
+
+/// One page of a session's watches, or the reasons why they are unknown.
+pub(crate) type SessionWatches = Result<(WatchedPaths, PagePosition), Vec<String>>;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Connection {
@@ -79,14 +82,14 @@ pub(super) struct Connections {
 }
 
 impl ClusterService {
-    /// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `filter`.
+    /// Lists one page of the sessions whose ID, address or user contains `filter`.
     /// A complete ID or address matches in any of its forms.
     pub(crate) async fn list_sessions(
         self: &Arc<Self>,
         filter: &str,
-        after: Option<SessionId>,
+        cursor: &Cursor<SessionId>,
         limit: usize,
-    ) -> SessionList {
+    ) -> (SessionList, PagePosition) {
         let Connections {
             by_session,
             missing,
@@ -102,7 +105,6 @@ impl ClusterService {
         for (&id, connection) in &by_session {
             timeouts.entry(id).or_insert(connection.timeout_ms);
         }
-        let total = timeouts.len();
         let (wanted_id, wanted_address) = (parse_session_id(filter), parse_client_address(filter));
         let is_match = |connection: &Connection| {
             let addresses = wanted_address
@@ -113,38 +115,60 @@ impl ClusterService {
                     .is_some_and(|(wanted, address)| matches_client_address(wanted, address))
                 || connection.users.iter().any(|user| user.contains(filter))
         };
-        timeouts.retain(|id, _| {
-            after.is_none_or(|after| after < *id)
-                && (wanted_id == Ok(*id)
-                    || id.to_string().contains(filter)
-                    || by_session.get(id).is_some_and(is_match))
-        });
-        let listed = timeouts.iter().take(limit);
-        let listed = listed.map(|(id, &ms)| self.summarize(*id, ms, by_session.get(id)));
-        SessionList {
-            sessions: listed.collect(),
-            total,
-            matching: timeouts.len(),
-            missing,
+        let mut page = PageBuilder::with_max_len(cursor, limit);
+        for (id, &timeout_ms) in &timeouts {
+            if wanted_id == Ok(*id)
+                || id.to_string().contains(filter)
+                || by_session.get(id).is_some_and(is_match)
+            {
+                page.offer(id, || timeout_ms);
+            }
         }
+        let (listed, position) = page.finish();
+        let summarize = |(id, timeout_ms)| self.summarize(id, timeout_ms, by_session.get(&id));
+        let list = SessionList {
+            sessions: listed.into_iter().map(summarize).collect(),
+            total: timeouts.len(),
+            matching: position.total,
+            missing,
+        };
+        (list, position)
     }
 
-    /// Returns a session and its watches, or `None` if it does not exist.
+    /// Returns a session and one page of the watches whose paths `caller` may discover, or `None` if
+    /// the session does not exist.
     pub(crate) async fn describe_session(
         self: &Arc<Self>,
         id: SessionId,
-    ) -> Option<(SessionSummary, WatchedPaths)> {
+        caller: &Caller,
+        cursor: Cursor<String>,
+    ) -> Option<(SessionSummary, SessionWatches)> {
         let connections = self.find_connections(Some(&[id])).await;
         let connection = connections.by_session.get(&id);
         let timeout_ms = self.global_session_timeout(id);
         let timeout_ms = timeout_ms.or(connection.map(|it| it.timeout_ms))?;
-        let mut watches = WatchedPaths::default();
-        if let Some(connection) = connection {
-            let request = MemberRequest::Watches { session: id.0 };
-            let response = self.ask(connection.member, &request).await;
-            watches = response.unwrap_or_default();
-        }
+        let watches = match connection {
+            Some(connection) => {
+                let query = WatchQuery::new(&self.context, caller, id, cursor);
+                self.ask_for_watches(connection.member, query).await
+            }
+            // Watches end with their connection.
+            None if connections.missing.is_empty() => Ok(Default::default()),
+            None => Err(connections.missing),
+        };
         Some((self.summarize(id, timeout_ms, connection), watches))
+    }
+
+    async fn ask_for_watches(&self, member: Option<i64>, query: WatchQuery) -> SessionWatches {
+        let reason = match self.ask(member, &MemberRequest::Watches(query)).await {
+            Ok(WatchResponse {
+                watched,
+                position: Some(position),
+            }) => return Ok((watched, position)),
+            Ok(_) => "runs an earlier release; open its own console".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(vec![describe_missing(member, reason)])
     }
 
     pub(super) async fn kill_session(
@@ -252,15 +276,6 @@ impl ClusterService {
             total: connections.len() + matching.count(),
             connections,
         }
-    }
-
-    pub(super) fn own_watches(&self, session: SessionId) -> WatchedPaths {
-        let clients = self.context.clients.table.open_connections();
-        let Some(client) = clients.iter().find(|it| it.session_id() == Some(session)) else {
-            return WatchedPaths::default();
-        };
-        let database = self.context.storage.database.read();
-        WatchedPaths::collect(&database.watches, client.id, MAX_WATCHED_PATHS)
     }
 
     pub(super) fn global_session_timeout(&self, id: SessionId) -> Option<i32> {

@@ -13,7 +13,7 @@ const MAX_EXAMINED_WATCHES: usize = 20_000;
 const MAX_LISTED_BYTES: usize = 1 << 20;
 
 /// The size of a path's length in a setWatches request.
-const PATH_PREFIX_BYTES: usize = 4;
+pub(super) const PATH_PREFIX_BYTES: usize = 4;
 
 /// The paths whose data or children a session watches.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::caller::AdmissionError;
 use crate::cluster::ClusterService;
+use crate::paging::{Cursor, PageKey};
 
 /// The maximum number of concurrent searches, previews and history queries.
 const MAX_CONCURRENT_QUERIES: usize = 2;
@@ -186,6 +187,24 @@ impl<'a> QueryString<'a> {
         let path = self.get("path");
         let path = path.ok_or_else(|| ApiError::bad_request("Missing parameter: path"))?;
         Ok(path.into_owned())
+    }
+
+    /// Returns the page that the parameter `after` or `before` selects. Their empty values select the
+    /// first and the last page. If a response has several lists, `prefix` precedes both names.
+    pub(super) fn cursor<K: PageKey>(&self, prefix: &str) -> Result<Cursor<K>, ApiError> {
+        let [after, before] = ["after", "before"].map(|name| self.get(&format!("{prefix}{name}")));
+        let parse = |text: &str| {
+            K::parse(text).ok_or_else(|| ApiError::bad_request(format!("Invalid cursor: {text}")))
+        };
+        match (after.as_deref(), before.as_deref()) {
+            (None | Some(""), None) => Ok(Cursor::First),
+            (None, Some("")) => Ok(Cursor::Last),
+            (Some(key), None) => parse(key).map(Cursor::After),
+            (None, Some(key)) => parse(key).map(Cursor::Before),
+            (Some(_), Some(_)) => Err(ApiError::bad_request(format!(
+                "Use either {prefix}after or {prefix}before, not both"
+            ))),
+        }
     }
 }
 

@@ -1,7 +1,5 @@
 //! Lists the children of a znode in pages, because there may be millions.
 
-use std::collections::BTreeSet;
-
 use ox_proto::{ErrorCode, path};
 use ox_server::service::ServerContext;
 use ox_tree::{OwnerKind, owner_kind};
@@ -9,9 +7,7 @@ use serde::Serialize;
 
 use super::api::{ApiError, QueryString};
 use crate::caller::Caller;
-
-/// The maximum number of children per page.
-const PAGE_SIZE: usize = 200;
+use crate::paging::{PageBuilder, PagePosition};
 
 /// The number of names scanned per acquisition of the database lock, which takes under a
 /// millisecond.
@@ -23,8 +19,8 @@ pub(super) struct ChildrenPage {
     children: Vec<ChildSummary>,
     /// The total number of children.
     total: usize,
-    /// The number of children after the cursor that match the filter, including those on this page.
-    matching: usize,
+    /// The position among the children that match the filter.
+    page: PagePosition,
 }
 
 /// A summary of one child znode. If the caller may not read the child, its stat is omitted,
@@ -38,21 +34,20 @@ struct ChildSummary {
     unreadable: bool,
 }
 
-/// Lists the children of `path` whose names sort after `after` and contain `part`, ignoring case.
+/// Lists one page of the children of `path` whose names contain `part`, ignoring case.
 pub(super) fn list_children(
     context: &ServerContext,
     caller: &Caller,
     query: &QueryString<'_>,
 ) -> Result<ChildrenPage, ApiError> {
     let path = query.path()?;
-    let after = query.get("after").unwrap_or_default();
+    let cursor = query.cursor::<String>("")?;
     let part = query.get("part").unwrap_or_default().to_lowercase();
-    let mut first = BTreeSet::new();
-    let mut matching = 0;
+    let mut page = PageBuilder::new(&cursor);
     let mut total = 0;
     let mut rest = usize::MAX;
     // Scan backwards, because deleting a child moves the last child into its slot. No child is
-    // skipped, and the set removes duplicates.
+    // skipped, and the page removes duplicates.
     while rest > 0 {
         let database = context.storage.database.read();
         let node = database.tree.get_node(&path);
@@ -64,23 +59,15 @@ pub(super) fn list_children(
         rest = end.saturating_sub(SCAN_BATCH_SIZE);
         total = total.max(end);
         for (name, _) in node.children_in_range(rest..end) {
-            if name <= &*after || !contains_ignore_case(name, &part) {
-                continue;
-            }
-            matching += 1;
-            let is_on_page =
-                first.len() < PAGE_SIZE || first.last().is_some_and(|last: &String| name < &**last);
-            if is_on_page {
-                first.insert(name.to_owned());
-                if first.len() > PAGE_SIZE {
-                    first.pop_last();
-                }
+            if contains_ignore_case(name, &part) {
+                page.offer(name, || ());
             }
         }
     }
+    let (names, page) = page.finish();
     let database = context.storage.database.read();
     let options = database.tree.options();
-    let shown = first.into_iter().filter_map(|name| {
+    let shown = names.into_iter().filter_map(|(name, ())| {
         let node = database.tree.get_node(&path::join_child(&path, &name))?;
         if !caller.may_read(context, node.acl()) {
             return Some(ChildSummary {
@@ -101,7 +88,7 @@ pub(super) fn list_children(
     Ok(ChildrenPage {
         children: shown.collect(),
         total,
-        matching,
+        page,
     })
 }
 

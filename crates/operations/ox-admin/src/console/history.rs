@@ -16,20 +16,31 @@ use tokio_util::sync::CancellationToken;
 
 use super::api::{ApiError, ConsoleState, QueryString, parse_zxid};
 use crate::caller::Caller;
-use changes::ZnodeHistory;
+use crate::paging::Cursor;
+use changes::{ChangeKey, ZnodeHistory};
 use filter::{HistoryAclFilter, INCOMPLETE_HISTORY_MESSAGE, SubtreeTooLarge};
 
-/// Lists the changes to `path`, and to its descendants if it has been deleted. With `zxid`, lists
-/// only that transaction's changes to `path`, with their whole values.
+struct HistoryRequest {
+    path: String,
+    /// The only transaction to list, without descendants and with whole values.
+    zxid: Option<Zxid>,
+    cursor: Cursor<ChangeKey>,
+}
+
+/// Lists one page of the changes to `path`, and to its descendants if it has been deleted.
 pub(super) async fn handle_history_request(
     console: &ConsoleState,
     caller: Caller,
     query: &QueryString<'_>,
 ) -> Result<ZnodeHistory, ApiError> {
-    let path = query.path()?;
     let zxid = query.get("zxid").as_deref().map(parse_zxid).transpose()?;
+    let request = HistoryRequest {
+        path: query.path()?,
+        zxid,
+        cursor: query.cursor("")?,
+    };
     let context = Arc::clone(&console.context);
-    let read = move |token| read_visible_history(&context, &caller, &path, zxid, &token);
+    let read = move |token| read_visible_history(&context, &caller, &request, &token);
     let mut history = console.run_blocking(read).await??;
     let sessions: BTreeSet<_> = history
         .changes
@@ -40,7 +51,7 @@ pub(super) async fn handle_history_request(
         let users = console.cluster.collect_session_users(sessions).await;
         for change in &mut history.changes {
             let found = change.session.and_then(|id| users.get(&id.0));
-            change.users = found.cloned().unwrap_or_default();
+            change.users = found.cloned();
         }
     }
     Ok(history)
@@ -49,14 +60,13 @@ pub(super) async fn handle_history_request(
 fn read_visible_history(
     context: &ServerContext,
     caller: &Caller,
-    path: &str,
-    zxid: Option<Zxid>,
+    request: &HistoryRequest,
     token: &CancellationToken,
 ) -> Result<ZnodeHistory, ApiError> {
-    let mut filter = HistoryAclFilter::new(context, caller, path, zxid, token)?;
+    let mut filter = HistoryAclFilter::new(context, caller, request, token)?;
     let mut scope = HistoryScope {
-        path: path.to_owned(),
-        is_recursive: zxid.is_none() && filter.may_show_descendants(),
+        path: request.path.clone(),
+        is_recursive: request.zxid.is_none() && filter.may_show_descendants(),
     };
     let mut result = read_logs(context, &scope, &mut filter);
     let is_too_large = result
@@ -64,7 +74,7 @@ fn read_visible_history(
         .is_err_and(|error| error.is::<SubtreeTooLarge>());
     if is_too_large {
         scope.is_recursive = false;
-        filter = HistoryAclFilter::new(context, caller, path, zxid, token)?;
+        filter = HistoryAclFilter::new(context, caller, request, token)?;
         result = read_logs(context, &scope, &mut filter);
     }
     let mut history = filter.finish();

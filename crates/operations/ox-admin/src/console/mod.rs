@@ -12,6 +12,7 @@ mod change;
 mod children;
 mod files;
 mod history;
+mod locks;
 mod origin;
 mod overview;
 mod quotas;
@@ -61,9 +62,6 @@ const API_ROUTES: RouteTable<'static, ApiRoute> = RouteTable(&[
     ("subtree", ApiRoute::Subtree),
     ("znode", ApiRoute::Znode),
 ]);
-
-/// The maximum number of lock contenders in a response.
-const MAX_CONTENDERS: usize = 200;
 
 /// Handles a console request. `subpath` is its path after `/console`.
 pub(crate) async fn handle_console_request(
@@ -131,11 +129,7 @@ async fn dispatch_api_request(
             to_json(&history::handle_history_request(console, caller?, &query).await?)
         }
         ApiRoute::Locks => {
-            let (caller, path) = (caller?, query.path()?);
-            let queue = console
-                .cluster
-                .read_lock_queue(&path, MAX_CONTENDERS, Some(&caller));
-            to_json(&queue.await.map_err(|it| ApiError::from_code(it, &path))?)
+            to_json(&locks::list_contenders(console, &caller?, &query.path()?).await?)
         }
         ApiRoute::Overview => match caller {
             Ok(_) | Err(AdmissionError::MissingCertificate | AdmissionError::NoClientPort) => {
@@ -145,9 +139,9 @@ async fn dispatch_api_request(
             }
             Err(denied) => return Err(denied.into()),
         },
-        ApiRoute::Quotas => to_json(&quotas::list_quotas(context, &caller?)),
+        ApiRoute::Quotas => to_json(&quotas::list_quotas(console, &caller?).await),
         ApiRoute::Search => {
-            to_json(&search::handle_search_request(context, console, caller?, &query).await?)
+            to_json(&search::handle_search_request(console, caller?, &query).await?)
         }
         ApiRoute::Session => {
             to_json(&sessions::get_session_details(console, &caller?, &query).await?)

@@ -5,6 +5,7 @@ use ox_server::service::ServerContext;
 use ox_tree::{QuotaNode, StatsTrack};
 use serde::Serialize;
 
+use super::api::ConsoleState;
 use crate::caller::Caller;
 
 #[derive(Serialize)]
@@ -12,8 +13,9 @@ pub(super) struct QuotaSummary {
     path: String,
     znodes: QuotaUsage,
     bytes: QuotaUsage,
-    /// Whether this server rejects writes at the hard limits (`enforceQuota`).
-    enforced: bool,
+    /// Whether the leader rejects writes at the hard limits (`enforceQuota`), or `None` if that is
+    /// unknown. The leader is asked only if a quota has a hard limit.
+    enforced: Option<bool>,
 }
 
 /// The current usage and limits of one resource.
@@ -26,9 +28,25 @@ struct QuotaUsage {
     hard: Option<i64>,
 }
 
+pub(super) async fn list_quotas(console: &ConsoleState, caller: &Caller) -> Vec<QuotaSummary> {
+    let mut quotas = read_visible_quotas(&console.context, caller);
+    let has_hard_limit = |quota: &QuotaSummary| quota.znodes.hard.or(quota.bytes.hard).is_some();
+    if quotas.iter().any(has_hard_limit) {
+        let enforced = console
+            .cluster
+            .collect_status(false)
+            .await
+            .enforces_quotas();
+        for quota in &mut quotas {
+            quota.enforced = enforced;
+        }
+    }
+    quotas
+}
+
 /// Lists the quotas that the caller may see. The caller must be allowed to list and read a quota's
 /// limit and usage znodes under `/zookeeper/quota`.
-pub(super) fn list_quotas(context: &ServerContext, caller: &Caller) -> Vec<QuotaSummary> {
+fn read_visible_quotas(context: &ServerContext, caller: &Caller) -> Vec<QuotaSummary> {
     let database = context.storage.database.read();
     let tree = &database.tree;
     let may_read = |limited: &str| {
@@ -67,7 +85,7 @@ pub(super) fn list_quotas(context: &ServerContext, caller: &Caller) -> Vec<Quota
                 path: quota.path.to_owned(),
                 znodes,
                 bytes,
-                enforced: context.config.quotas.enforce,
+                enforced: None,
             }
         })
         .collect();

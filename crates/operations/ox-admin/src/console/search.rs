@@ -1,5 +1,6 @@
 //! Searches for znodes by a substring of their name, or of their path if the text has a slash.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,9 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::api::{ApiError, ConsoleState, QueryString};
 use super::children::contains_ignore_case;
 use crate::caller::Caller;
-
-/// The maximum number of paths in a response.
-const MAX_RESULTS: usize = 200;
+use crate::paging::{PageBuilder, PageKey, PagePosition};
 
 /// The time limit for one search.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,16 +20,54 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of znodes scanned per acquisition of the database lock.
 const SCAN_BATCH_SIZE: usize = 4096;
 
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Serialize)]
 pub(super) struct SearchResult {
     paths: Vec<String>,
+    page: PagePosition,
     #[serde(rename = "looked_at")]
     scanned: usize,
-    /// False if the search stopped early, so more matches may exist.
+    /// False if the time limit was reached, so more matches may exist.
     #[serde(rename = "is_whole")]
     is_complete: bool,
     /// The number of znodes whose children the caller may not list.
     unreadable: usize,
+    /// The text, if it is a valid path that the caller cannot discover. It may have been deleted.
+    unmatched_path: Option<String>,
+}
+
+/// How well a znode matches, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    WholePath,
+    WholeName,
+    Part,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Match {
+    rank: Rank,
+    path: String,
+}
+
+impl fmt::Display for Match {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}:{}", self.rank as u8, self.path)
+    }
+}
+
+impl PageKey for Match {
+    fn parse(text: &str) -> Option<Self> {
+        let (rank, path) = text.split_once(':')?;
+        let ranks = [Rank::WholePath, Rank::WholeName, Rank::Part];
+        Some(Self {
+            rank: *ranks.get(rank.parse::<usize>().ok()?)?,
+            path: path.to_owned(),
+        })
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.path.len()
+    }
 }
 
 /// A znode whose children have not all been searched yet. The first `children` children remain to
@@ -40,111 +77,160 @@ struct PendingScan {
     children: usize,
 }
 
+/// A search in progress.
+struct Search<'a> {
+    context: &'a ServerContext,
+    caller: &'a Caller,
+    /// The text in lowercase.
+    substring: String,
+    is_path_search: bool,
+    /// The match that was looked up instead of searched for.
+    whole_path: Option<&'a str>,
+    pending: Vec<PendingScan>,
+    page: PageBuilder<'a, Match>,
+    scanned: usize,
+    unreadable: usize,
+}
+
 /// Runs a search on a blocking thread.
 pub(super) async fn handle_search_request(
-    context: &Arc<ServerContext>,
     console: &ConsoleState,
     caller: Caller,
     query: &QueryString<'_>,
 ) -> Result<SearchResult, ApiError> {
-    let text = query.get("text").unwrap_or_default().into_owned();
-    if text.is_empty() {
+    let typed = query.get("text").unwrap_or_default().into_owned();
+    if typed.is_empty() {
         return Err(ApiError::bad_request("Missing parameter: text"));
     }
     let below = query
         .get("below")
         .map_or(path::ROOT_PATH.into(), |below| below.into_owned());
-    let context = Arc::clone(context);
-    let search = move |token| {
-        let mut found = search_subtree(
-            &context,
-            &caller,
-            below.clone(),
-            &text.to_lowercase(),
-            &token,
-        );
-        // In a large tree, the search may stop before it reaches an exact match.
-        let tree = &context.storage.database.read().tree;
-        if below == path::ROOT_PATH
-            && tree.get_node(&text).is_some()
-            && caller.may_discover_path(&context, tree, path::ROOT_PATH, &text)
-        {
-            found.paths.retain(|path| *path != text);
-            found.paths.insert(0, text);
+    let cursor = query.cursor("")?;
+    let context = Arc::clone(&console.context);
+    let search = move |token: CancellationToken| {
+        let text = trim_pasted(&typed);
+        let is_path = below == path::ROOT_PATH && path::is_valid(text);
+        // In a large tree, the search may stop before it reaches this path.
+        let is_found = is_path && {
+            let tree = &context.storage.database.read().tree;
+            tree.get_node(text).is_some()
+                && caller.may_discover_path(&context, tree, path::ROOT_PATH, text)
+        };
+        let mut search = Search {
+            context: &context,
+            caller: &caller,
+            substring: text.to_lowercase(),
+            is_path_search: typed.contains('/'),
+            whole_path: is_found.then_some(text),
+            pending: vec![PendingScan {
+                path: below,
+                children: usize::MAX,
+            }],
+            page: PageBuilder::new(&cursor),
+            scanned: 0,
+            unreadable: 0,
+        };
+        search.run(&token);
+        let (matches, page) = search.page.finish();
+        SearchResult {
+            paths: matches.into_iter().map(|(found, ())| found.path).collect(),
+            page,
+            scanned: search.scanned,
+            is_complete: search.pending.is_empty(),
+            unreadable: search.unreadable,
+            unmatched_path: (is_path && !is_found).then(|| text.to_owned()),
         }
-        found
     };
     console.run_blocking(search).await
 }
 
-/// Searches a subtree, skipping znodes whose children the caller may not list.
-fn search_subtree(
-    context: &ServerContext,
-    caller: &Caller,
-    root_path: String,
-    substring: &str,
-    token: &CancellationToken,
-) -> SearchResult {
-    let started = Instant::now();
-    let is_path_search = substring.contains('/');
-    let mut found = SearchResult::default();
-    let mut pending = vec![PendingScan {
-        path: root_path,
-        children: usize::MAX,
-    }];
-    while let Some(parent) = pending.pop() {
-        let is_over = started.elapsed() > SEARCH_TIMEOUT || token.is_cancelled();
-        if found.paths.len() >= MAX_RESULTS || is_over {
-            found.paths.truncate(MAX_RESULTS);
-            found.paths.sort();
-            return found;
+/// Removes surrounding whitespace and trailing slashes, unless nothing else would remain.
+fn trim_pasted(typed: &str) -> &str {
+    let trimmed = typed.trim();
+    let shortest_first = [trimmed.trim_end_matches('/'), trimmed];
+    let text = shortest_first.into_iter().find(|text| !text.is_empty());
+    text.unwrap_or(typed)
+}
+
+impl Search<'_> {
+    fn run(&mut self, token: &CancellationToken) {
+        if let Some(path) = self.whole_path {
+            let (rank, path) = (Rank::WholePath, path.to_owned());
+            self.page.offer(&Match { rank, path }, || ());
         }
+        let started = Instant::now();
+        while started.elapsed() < SEARCH_TIMEOUT
+            && !token.is_cancelled()
+            && let Some(parent) = self.pending.pop()
+        {
+            self.scan_batch(&parent);
+        }
+    }
+
+    /// Searches some of a znode's children, if the caller may list them.
+    fn scan_batch(&mut self, parent: &PendingScan) {
+        let (context, caller) = (self.context, self.caller);
         let database = context.storage.database.read();
         let Some(node) = database.tree.get_node(&parent.path) else {
-            continue;
+            return;
         };
         if !caller.may_read(context, node.acl()) {
-            found.unreadable += 1;
-            continue;
+            self.unreadable += 1;
+            return;
         }
         // Scan backwards, because deleting a child moves the last child into its slot.
         let end = parent.children.min(node.child_count());
         let start = end.saturating_sub(SCAN_BATCH_SIZE);
-        let mut parents = Vec::new();
-        for (name, child) in node.children_in_range(start..end) {
-            let matches = if is_path_search {
-                contains_ignore_case(&path::join_child(&parent.path, name), substring)
-            } else {
-                contains_ignore_case(name, substring)
-            };
-            // The count of unreadable znodes must not reveal which of them are leaves.
-            let may_have_children =
-                child.child_count() > 0 || !caller.may_read(context, child.acl());
-            if matches || may_have_children {
-                let path = path::join_child(&parent.path, name);
-                if matches {
-                    found.paths.push(path.clone());
-                }
-                if may_have_children {
-                    parents.push(path);
-                }
-            }
-        }
-        found.scanned += end - start;
         if start > 0 {
-            pending.push(PendingScan {
-                path: parent.path,
+            self.pending.push(PendingScan {
+                path: parent.path.clone(),
                 children: start,
             });
         }
-        let parents = parents.into_iter().map(|path| PendingScan {
-            path,
-            children: usize::MAX,
-        });
-        pending.extend(parents);
+        for (name, child) in node.children_in_range(start..end) {
+            if let Some(found) = self.match_child(&parent.path, name) {
+                self.page.offer(&found, || ());
+            }
+            // The count of unreadable znodes must not reveal which of them are leaves.
+            if child.child_count() > 0 || !caller.may_read(context, child.acl()) {
+                self.pending.push(PendingScan {
+                    path: path::join_child(&parent.path, name),
+                    children: usize::MAX,
+                });
+            }
+        }
+        self.scanned += end - start;
     }
-    found.is_complete = found.paths.len() <= MAX_RESULTS;
-    found.paths.truncate(MAX_RESULTS);
-    found.paths.sort();
-    found
+
+    fn match_child(&self, parent: &str, name: &str) -> Option<Match> {
+        let is_in_name = contains_ignore_case(name, &self.substring);
+        if !is_in_name && !self.is_path_search {
+            return None;
+        }
+        let path = path::join_child(parent, name);
+        let is_match = is_in_name || contains_ignore_case(&path, &self.substring);
+        let rank = if is_in_name && name.to_lowercase() == self.substring {
+            Rank::WholeName
+        } else {
+            Rank::Part
+        };
+        (is_match && self.whole_path != Some(&path)).then_some(Match { rank, path })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pasted_text_is_trimmed_but_never_emptied() {
+        for (typed, text) in [
+            (" /a/b/\n", "/a/b"),
+            ("a b ", "a b"),
+            (" / ", "/"),
+            ("  ", "  "),
+        ] {
+            assert_eq!(trim_pasted(typed), text);
+        }
+    }
 }

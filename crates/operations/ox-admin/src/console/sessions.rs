@@ -1,20 +1,25 @@
 //! Lists sessions with their ephemeral znodes, watches and events.
 
 use hyper::StatusCode;
-use ox_proto::path;
+use ox_proto::{SessionId, path};
+use ox_server::service::ServerContext;
 use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
 use serde::Serialize;
 
 use super::api::{ApiError, ConsoleState, QueryString};
 use crate::caller::Caller;
 use crate::cluster::{EventQuery, SessionList, SessionSummary, Timeline};
+use crate::paging::{PAGE_LEN, PageBuilder, PagePosition};
 
-/// The maximum number of sessions per page. It also limits the number of paths listed per session.
-const PAGE_SIZE: usize = 200;
+/// The number of ephemeral znodes scanned per acquisition of the database lock.
+const SCAN_BATCH_SIZE: usize = 1024;
 
-/// The maximum number of ephemeral znodes per session that are checked against ACLs. This limits
-/// how long the database lock is held.
-const MAX_CHECKED_PATHS: usize = 4096;
+#[derive(Serialize)]
+pub(super) struct SessionsPage {
+    #[serde(flatten)]
+    list: SessionList,
+    page: PagePosition,
+}
 
 #[derive(Serialize)]
 pub(super) struct SessionDetails {
@@ -22,11 +27,15 @@ pub(super) struct SessionDetails {
     session: SessionSummary,
     /// Paths of the session's ephemeral znodes.
     owns: Vec<String>,
+    owns_page: PagePosition,
     watches: Vec<String>,
-    /// The total number of watched paths, which may exceed the number listed.
-    watched: usize,
+    watches_page: PagePosition,
+    /// The number of watched paths, including hidden ones, or `None` if the watches are unknown.
+    watched: Option<usize>,
     /// One entry for each of `watches`.
     watch_details: Vec<WatchDetails>,
+    /// Why the watches are unknown.
+    missing: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -59,16 +68,20 @@ pub(super) async fn list_events(
     })
 }
 
-/// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `part`.
+/// Lists one page of the sessions whose ID, address or user contains `part`.
 pub(super) async fn list_sessions(
     console: &ConsoleState,
     caller: &Caller,
     query: &QueryString<'_>,
-) -> Result<SessionList, ApiError> {
+) -> Result<SessionsPage, ApiError> {
     require_privileged(console, caller)?;
     let part = query.get("part").unwrap_or_default();
-    let after = query.get("after").and_then(|id| parse_session_id(&id).ok());
-    Ok(console.cluster.list_sessions(&part, after, PAGE_SIZE).await)
+    let cursor = query.cursor("")?;
+    let listed = console
+        .cluster
+        .list_sessions(part.trim(), &cursor, PAGE_LEN);
+    let (list, page) = listed.await;
+    Ok(SessionsPage { list, page })
 }
 
 fn require_privileged(console: &ConsoleState, caller: &Caller) -> Result<(), ApiError> {
@@ -90,38 +103,64 @@ pub(super) async fn get_session_details(
     require_privileged(console, caller)?;
     let id = query.get("id").and_then(|id| parse_session_id(&id).ok());
     let id = id.ok_or_else(|| ApiError::bad_request("Missing or invalid parameter: id"))?;
-    let (session, watched) = console.cluster.describe_session(id).await.ok_or_else(|| {
+    let (owns_cursor, watches_cursor) = (query.cursor("owns_")?, query.cursor("watches_")?);
+    let described = console.cluster.describe_session(id, caller, watches_cursor);
+    let (mut session, watches) = described.await.ok_or_else(|| {
         let reason = format!("Session {id} not found; it may have expired or been closed");
         ApiError::new(StatusCode::NOT_FOUND, reason)
     })?;
     let context = &*console.context;
-    let database = context.storage.database.read();
-    let is_visible =
-        |path: &String| caller.may_discover_path(context, &database.tree, path::ROOT_PATH, path);
-    let owns = database.tree.ephemeral_nodes(id).take(MAX_CHECKED_PATHS);
-    let mut owns: Vec<_> = owns.map(|node| node.path()).collect();
-    owns.sort_unstable();
-    let mut kinds = watched.kinds.into_iter();
-    let watches = watched.paths.into_iter().map(|path| {
-        let (kinds, exists) = (
-            kinds.next().unwrap_or_default(),
-            database.tree.get_node(&path).is_some(),
-        );
-        (path, WatchDetails { kinds, exists })
-    });
-    let (watches, watch_details) = watches
-        .filter(|(path, _)| is_visible(path))
-        .take(PAGE_SIZE)
-        .unzip();
+    let mut owns = PageBuilder::new(&owns_cursor);
+    session.ephemerals = scan_ephemerals(context, caller, id, &mut owns).await;
+    let (owns, owns_page) = owns.finish();
+    let ((watches, watches_page), missing) = match watches {
+        Ok(page) => (page, Vec::new()),
+        Err(missing) => (Default::default(), missing),
+    };
+    let tree = &context.storage.database.read().tree;
+    let describe = |(path, kinds): (&String, _)| WatchDetails {
+        kinds,
+        exists: tree.get_node(path).is_some(),
+    };
     Ok(SessionDetails {
         session,
-        owns: owns
-            .into_iter()
-            .filter(is_visible)
-            .take(PAGE_SIZE)
+        owns: owns.into_iter().map(|(path, ())| path).collect(),
+        owns_page,
+        watched: missing.is_empty().then_some(watches.total),
+        watch_details: watches
+            .paths
+            .iter()
+            .zip(watches.kinds)
+            .map(describe)
             .collect(),
-        watches,
-        watch_details,
-        watched: watched.total,
+        watches: watches.paths.into_iter().collect(),
+        watches_page,
+        missing,
     })
+}
+
+/// Offers the ephemeral znodes that the caller may discover to `page`. Returns the number of all.
+async fn scan_ephemerals(
+    context: &ServerContext,
+    caller: &Caller,
+    session: SessionId,
+    page: &mut PageBuilder<'_, String>,
+) -> usize {
+    let mut count = 0;
+    let mut scan_batch = |start| {
+        let tree = &context.storage.database.read().tree;
+        tree.visit_ephemerals(session, start, SCAN_BATCH_SIZE, |node| {
+            count += 1;
+            let path = node.path();
+            if caller.may_discover_path(context, tree, path::ROOT_PATH, &path) {
+                page.offer(&path, || ());
+            }
+        })
+    };
+    let mut start = 0;
+    while let Some(next) = scan_batch(start) {
+        start = next;
+        tokio::task::yield_now().await;
+    }
+    count
 }

@@ -1,37 +1,56 @@
 //! A history as the page receives it.
 
 use std::cmp::Reverse;
+use std::fmt;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ox_proto::SessionId;
+use ox_proto::{SessionId, Zxid};
+use ox_toolkit::filter::parse_zxid;
 use ox_toolkit::history::{ChangeKind, KnownState, ZnodeChangeEvent, format_changed_state};
 use serde::{Serialize, Serializer};
 
-/// The maximum number of changes in a response. The most recent ones are kept.
-const MAX_CHANGES: usize = 100;
+use crate::paging::{PageBuilder, PageKey, PagePosition};
 
-#[derive(Default, Serialize)]
+/// The maximum number of notes in a response.
+const MAX_NOTES: usize = 100;
+
+#[derive(Serialize)]
 pub(in crate::console) struct ZnodeHistory {
-    /// The changes, ordered from newest to oldest once they are trimmed.
+    /// One page of the changes, newest first.
     pub(super) changes: Vec<ZnodeChange>,
-    /// The total number of changes, including those not listed.
-    total: usize,
-    notes: Vec<String>,
+    page: PagePosition,
+    notes: Notes,
 }
+
+/// Distinct remarks on what a history lacks.
+#[derive(Default, Serialize)]
+pub(super) struct Notes(Vec<String>);
+
+/// Orders changes from newest to oldest, and those of one transaction by path. A position within the
+/// transaction would reveal how many of its changes are hidden.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ChangeKey {
+    pub(super) zxid: Reverse<Zxid>,
+    pub(super) path: String,
+    /// Numbers the changes that one transaction makes to one path.
+    pub(super) number: Reverse<usize>,
+}
+
+/// Changes, of which only the candidates for the requested page are held.
+pub(super) type Changes<'a> = PageBuilder<'a, ChangeKey, Box<ZnodeChange>>;
 
 #[derive(Serialize)]
 pub(super) struct ZnodeChange {
-    /// The position among all changes, which also orders those of one transaction.
-    #[serde(skip)]
-    sequence: u64,
     path: String,
     zxid: String,
     time: i64,
-    /// The session that made the change, or `None` if the caller may not see sessions.
+    /// The session that made the change, or `None` if the server made it or the caller may not see
+    /// sessions.
     #[serde(serialize_with = "serialize_session")]
     pub(super) session: Option<SessionId>,
-    pub(super) users: Vec<String>,
+    /// The session's users, or `None` if no member that responded has a record of them.
+    pub(super) users: Option<Vec<String>>,
     what: &'static str,
     before: Option<ShownState>,
     after: Option<ShownState>,
@@ -50,39 +69,53 @@ struct ShownState {
 }
 
 impl ZnodeHistory {
+    pub(super) fn new(changes: Changes<'_>, notes: Notes) -> Self {
+        let (changes, page) = changes.finish();
+        Self {
+            changes: changes.into_iter().map(|(_, change)| *change).collect(),
+            page,
+            notes,
+        }
+    }
+
     pub(super) fn add_note(&mut self, note: &str) {
-        if self.notes.len() < MAX_CHANGES && !self.notes.iter().any(|known| known == note) {
-            self.notes.push(note.to_owned());
-        }
-    }
-
-    pub(super) fn append(&mut self, other: Self) {
-        self.total += other.total;
-        self.changes.extend(other.changes);
-        if self.changes.len() > 2 * MAX_CHANGES {
-            self.trim();
-        }
-    }
-
-    pub(super) fn trim(&mut self) {
-        self.changes.sort_by_key(|change| Reverse(change.sequence));
-        self.changes.truncate(MAX_CHANGES);
+        self.notes.add(note);
     }
 }
 
-impl From<ZnodeChange> for ZnodeHistory {
-    fn from(change: ZnodeChange) -> Self {
-        Self {
-            changes: vec![change],
-            total: 1,
-            notes: Vec::new(),
+impl Notes {
+    pub(super) fn add(&mut self, note: &str) {
+        if self.0.len() < MAX_NOTES && !self.0.iter().any(|known| known == note) {
+            self.0.push(note.to_owned());
         }
+    }
+}
+
+impl fmt::Display for ChangeKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}:{}:{}", self.zxid.0, self.number.0, self.path)
+    }
+}
+
+impl PageKey for ChangeKey {
+    fn parse(text: &str) -> Option<Self> {
+        let (zxid, rest) = text.split_once(':')?;
+        let (number, path) = rest.split_once(':')?;
+        Some(Self {
+            zxid: Reverse(parse_zxid(zxid).ok()?),
+            path: path.to_owned(),
+            number: Reverse(number.parse().ok()?),
+        })
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.path.len()
     }
 }
 
 impl ZnodeChange {
     /// Describes a change, without its session.
-    pub(super) fn new(event: &ZnodeChangeEvent<'_>, sequence: u64, includes_data: bool) -> Self {
+    pub(super) fn new(event: &ZnodeChangeEvent<'_>, includes_data: bool) -> Self {
         let kind = event.kind;
         let show = |state: &KnownState, other| {
             let data = match &state.value {
@@ -98,12 +131,11 @@ impl ZnodeChange {
             }
         };
         Self {
-            sequence,
             path: event.path.to_owned(),
             zxid: event.zxid.to_string(),
             time: event.time,
             session: None,
-            users: Vec::new(),
+            users: None,
             what: match kind {
                 ChangeKind::Created => "created",
                 ChangeKind::DataSet => "data set",

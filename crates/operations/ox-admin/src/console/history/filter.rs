@@ -6,18 +6,21 @@
 //! ancestor. A descendant is shown only if the caller could list each znode above it, from the
 //! descendant's deletion to that znode's own. An unknown ACL denies access.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ox_proto::{ErrorCode, StatPersisted, Zxid, path};
+use ox_proto::{ErrorCode, SessionId, StatPersisted, Zxid, path};
 use ox_server::service::ServerContext;
 use ox_toolkit::history::{ChangeKind, HistorySink, KnownState, ZnodeChangeEvent};
 use ox_tree::acl::mask_digest_ids;
 use ox_txnlog::CallerError;
 use tokio_util::sync::CancellationToken;
 
-use super::changes::{ZnodeChange, ZnodeHistory};
+use super::HistoryRequest;
+use super::changes::{ChangeKey, Changes, Notes, ZnodeChange, ZnodeHistory};
 use crate::caller::Caller;
 use crate::console::api::ApiError;
+use crate::paging::Cursor;
 
 /// The memory that the history of a deleted subtree may use while it is read.
 const MAX_HELD_BYTES: usize = 64 << 20;
@@ -37,12 +40,11 @@ pub(super) const INCOMPLETE_HISTORY_MESSAGE: &str =
 pub(super) struct SubtreeTooLarge;
 
 /// The changes that are withheld until the latest ACL of one znode is known.
-#[derive(Default)]
-struct Withheld {
-    own: ZnodeHistory,
+struct Withheld<'a> {
+    own: Changes<'a>,
     /// The zxid of the oldest change in `own`.
     since: Option<Zxid>,
-    deleted_descendants: ZnodeHistory,
+    deleted_descendants: Changes<'a>,
 }
 
 pub(super) struct HistoryAclFilter<'a> {
@@ -51,6 +53,7 @@ pub(super) struct HistoryAclFilter<'a> {
     root: &'a str,
     /// The only transaction to report.
     selected: Option<Zxid>,
+    cursor: &'a Cursor<ChangeKey>,
     token: &'a CancellationToken,
     /// The last zxid applied when the current ACL was checked. Later log records are ignored.
     last_zxid: Zxid,
@@ -58,16 +61,28 @@ pub(super) struct HistoryAclFilter<'a> {
     /// the current znode, which the caller has already been authorized to read.
     created: Option<Zxid>,
     may_list_ancestor: bool,
-    sequence: u64,
-    withheld: BTreeMap<String, Withheld>,
+    /// The current transaction, and the number of its changes to each path so far.
+    transaction: (Zxid, BTreeMap<String, usize>),
+    withheld: BTreeMap<String, Withheld<'a>>,
     /// The number of changes in `withheld`.
     withheld_count: usize,
-    visible: ZnodeHistory,
+    visible: Changes<'a>,
+    notes: Notes,
 }
 
-impl Withheld {
+impl<'a> Withheld<'a> {
+    fn new(cursor: &'a Cursor<ChangeKey>) -> Self {
+        Self {
+            own: Changes::new(cursor),
+            since: None,
+            deleted_descendants: Changes::new(cursor),
+        }
+    }
+
+    /// Returns a count that is the same for every page, so that all pages agree on whether the
+    /// subtree is too large.
     fn count(&self) -> usize {
-        self.own.changes.len() + self.deleted_descendants.changes.len()
+        self.own.max_held() + self.deleted_descendants.max_held()
     }
 }
 
@@ -75,10 +90,10 @@ impl<'a> HistoryAclFilter<'a> {
     pub(super) fn new(
         context: &'a ServerContext,
         caller: &'a Caller,
-        root: &'a str,
-        selected: Option<Zxid>,
+        request: &'a HistoryRequest,
         token: &'a CancellationToken,
     ) -> Result<Self, ApiError> {
+        let root = request.path.as_str();
         let database = context.storage.database.read();
         let tree = &database.tree;
         let node = tree.get_node(root);
@@ -97,15 +112,17 @@ impl<'a> HistoryAclFilter<'a> {
             context,
             caller,
             root,
-            selected,
+            selected: request.zxid,
+            cursor: &request.cursor,
             token,
             last_zxid: tree.last_zxid(),
             created: node.map(|node| Zxid(node.stat_persisted().czxid)),
             may_list_ancestor: ancestor.is_some_and(|node| caller.may_read(context, node.acl())),
-            sequence: 0,
+            transaction: (Zxid::ZERO, BTreeMap::new()),
             withheld: BTreeMap::new(),
             withheld_count: 0,
-            visible: ZnodeHistory::default(),
+            visible: Changes::new(&request.cursor),
+            notes: Notes::default(),
         })
     }
 
@@ -115,8 +132,7 @@ impl<'a> HistoryAclFilter<'a> {
 
     pub(super) fn finish(mut self) -> ZnodeHistory {
         self.release_changes_of_current_znode();
-        self.visible.trim();
-        self.visible
+        ZnodeHistory::new(self.visible, self.notes)
     }
 
     fn may_read_state(&self, state: &KnownState) -> bool {
@@ -139,27 +155,42 @@ impl<'a> HistoryAclFilter<'a> {
         state
     }
 
-    fn describe(&self, event: &ZnodeChangeEvent<'_>) -> ZnodeHistory {
+    fn next_key(&mut self, event: &ZnodeChangeEvent<'_>) -> ChangeKey {
+        let (zxid, counts) = &mut self.transaction;
+        if *zxid != event.zxid {
+            *zxid = event.zxid;
+            counts.clear();
+        }
+        let count = counts.entry(event.path.to_owned()).or_default();
+        *count += 1;
+        ChangeKey {
+            zxid: Reverse(event.zxid),
+            path: event.path.to_owned(),
+            number: Reverse(*count),
+        }
+    }
+
+    fn describe(&self, event: &ZnodeChangeEvent<'_>) -> Box<ZnodeChange> {
         let redacted = ZnodeChangeEvent {
             before: &self.redact(event.before),
             after: &self.redact(event.after),
             ..*event
         };
-        let mut change = ZnodeChange::new(&redacted, self.sequence, self.selected.is_some());
-        change.session = self
-            .caller
-            .is_privileged(self.context)
-            .then_some(event.session);
-        change.into()
+        let mut change = ZnodeChange::new(&redacted, self.selected.is_some());
+        if event.session != SessionId::NONE && self.caller.is_privileged(self.context) {
+            change.session = Some(event.session);
+        }
+        Box::new(change)
     }
 
-    fn take_withheld(&mut self, path: &str) -> Withheld {
-        let withheld = self.withheld.remove(path).unwrap_or_default();
+    fn take_withheld(&mut self, path: &str) -> Withheld<'a> {
+        let withheld = self.withheld.remove(path);
+        let withheld = withheld.unwrap_or_else(|| Withheld::new(self.cursor));
         self.withheld_count -= withheld.count();
         withheld
     }
 
-    fn update_withheld(&mut self, path: &str, update: impl FnOnce(&mut Withheld)) {
+    fn update_withheld(&mut self, path: &str, update: impl FnOnce(&mut Withheld<'a>)) {
         let mut withheld = self.take_withheld(path);
         update(&mut withheld);
         self.withheld_count += withheld.count();
@@ -174,9 +205,10 @@ impl<'a> HistoryAclFilter<'a> {
             .take_while(|path| path.starts_with(&prefix))
             .cloned()
             .collect();
+        let cursor = self.cursor;
         for path in below.iter().map(String::as_str).chain([hidden]) {
             self.update_withheld(path, |withheld| {
-                withheld.deleted_descendants = ZnodeHistory::default()
+                withheld.deleted_descendants = Changes::new(cursor)
             });
         }
     }
@@ -228,7 +260,6 @@ impl HistorySink for HistoryAclFilter<'_> {
         if event.zxid > self.last_zxid {
             return Ok(());
         }
-        self.sequence += 1;
         match event.kind {
             // The deletion of an earlier znode at this path may be missing from the logs.
             ChangeKind::Created => _ = self.take_withheld(event.path),
@@ -244,7 +275,8 @@ impl HistorySink for HistoryAclFilter<'_> {
             event.after
         });
         if is_permitted && self.selected.is_none_or(|zxid| zxid == event.zxid) {
-            let change = self.describe(event);
+            let mut change = Changes::new(self.cursor);
+            change.offer(&self.next_key(event), || self.describe(event));
             if self.caller.bypasses_acls(self.context) {
                 self.visible.append(change);
             } else {
@@ -271,7 +303,7 @@ impl HistorySink for HistoryAclFilter<'_> {
         } else {
             INCOMPLETE_HISTORY_MESSAGE
         };
-        self.visible.add_note(note);
+        self.notes.add(note);
         Ok(())
     }
 
