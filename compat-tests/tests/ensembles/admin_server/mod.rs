@@ -148,7 +148,7 @@ fn invalid_requests_get_the_right_status() -> Result<(), SkipReason> {
     let port = port.number();
     let page = send(port, "GET", "/");
     assert_eq!(page.status, 302);
-    assert!(page.head.contains("location: /console/"), "{}", page.head);
+    assert!(page.head.contains("location: console/"), "{}", page.head);
     assert_eq!(send(port, "GET", "/commandsx/ruok").status, 404);
     assert_eq!(send(port, "PUT", "/commands/ruok").status, 405);
     assert_eq!(send(port, "POST", "/commands/ruok").status, 405);

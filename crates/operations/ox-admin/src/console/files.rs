@@ -37,9 +37,12 @@ files! {
     "history.js": SCRIPT_CONTENT_TYPE,
     "icon.svg": "image/svg+xml",
     "identity.js": SCRIPT_CONTENT_TYPE,
+    "links.js": SCRIPT_CONTENT_TYPE,
     "locks.js": SCRIPT_CONTENT_TYPE,
     "main.js": SCRIPT_CONTENT_TYPE,
+    "navigation.js": SCRIPT_CONTENT_TYPE,
     "overview.js": SCRIPT_CONTENT_TYPE,
+    "pager.js": SCRIPT_CONTENT_TYPE,
     "quotas.js": SCRIPT_CONTENT_TYPE,
     "query.js": SCRIPT_CONTENT_TYPE,
     "refresh.js": SCRIPT_CONTENT_TYPE,
@@ -71,9 +74,11 @@ pub(super) fn serve_static_file(path: &str) -> HttpResponse {
     }
 }
 
-/// Redirects to `/console/`. The page's relative URLs need the trailing slash.
+/// Redirects from `/` or `/console` to `/console/`. The page's relative URLs need the trailing slash.
+/// The location is relative too, so that it keeps a reverse proxy's path prefix.
 pub(crate) fn redirect_to_console() -> HttpResponse {
-    HttpResponse::new(StatusCode::FOUND, "text/plain", "").with_header("location", CONSOLE_PATH)
+    let location = CONSOLE_PATH.trim_start_matches('/');
+    HttpResponse::new(StatusCode::FOUND, "text/plain", "").with_header("location", location)
 }
 
 /// Adds the headers that block cross-origin access.

@@ -17,8 +17,11 @@ const PERMISSIONS = [
   ["a", "admin"],
 ];
 
-/** @param {Znode} znode */
-function aclTable({ acl }) {
+/** @param {Acl[]} acl */
+const hasAdmin = (acl) => acl.some((entry) => entry.permissions.includes("a"));
+
+/** @param {{acl: Acl[] | null}} znode */
+export function aclTable({ acl }) {
   if (!acl) {
     return make("p", { class: "soft" }, "You do not have permission to read this znode's ACL.");
   }
@@ -103,15 +106,22 @@ function edit(znode, acl) {
     "or auth: for the identities that you are signed in with. ACLs are not inherited.";
   const guard = new ConflictGuard(znode, "aversion", aclTable);
   const lockout = new Confirmation("Give up my own access");
-  const parts = [list, button("Add entry", more), make("p", { class: "soft" }, help), guard.element, lockout.element];
-  return dialog(`Edit the ACL of ${visiblePath(znode.path)}`, "Save", parts, async () => {
+  const noAdmin = new Confirmation("Save without an administrator");
+  const parts = [list, button("Add entry", more), make("p", { class: "soft" }, help), guard.element, noAdmin.element, lockout.element];
+  const apply = async () => {
+    const edited = [...entries].map((read) => read());
+    if (edited.length > 0 && hasAdmin(acl) && !hasAdmin(edited) && !noAdmin.isGiven) {
+      noAdmin.request();
+      throw new Refused(0, "Not saved. Nobody would have the admin permission, so only a superuser could change this ACL again.");
+    }
     try {
-      return await guard.save({ what: "acl", acl: [...entries].map((read) => read()), keep_access: !lockout.isGiven });
+      return await guard.save({ what: "acl", acl: edited, keep_access: !lockout.isGiven });
     } catch (error) {
-      if (error instanceof Refused && error.status === 428) {
+      if (error instanceof Refused && error.needsConfirmation) {
         lockout.request();
       }
       throw error;
     }
-  });
+  };
+  return dialog(`Edit the ACL of ${visiblePath(znode.path)}`, "Save", parts, apply, { isEditor: true });
 }

@@ -3,6 +3,7 @@
  *
  * Credentials are kept in this script alone: they are gone with the page, and no other page has them.
  *
+ * @typedef {{start: number, total: number, previous: string | null, next: string | null}} Position
  * @typedef {{count: number, sum_ms: number}} Times
  * @typedef {{
  *   znodes: number, bytes: number, ephemerals: number, watches: number, sessions: number,
@@ -20,7 +21,7 @@
  * @typedef {{
  *   version: string, at: number, id: number | null, role: string, serves: boolean, since_ms: number | null,
  *   zxid: string, cluster: Cluster | null, may_change: boolean, password_verified: boolean,
- *   counts: Counts | BasicCounts,
+ *   identities: string[], counts: Counts | BasicCounts,
  * }} Overview
  * @typedef {{
  *   czxid: string, mzxid: string, pzxid: string, ctime: number, mtime: number, version: number,
@@ -31,24 +32,27 @@
  *   path: string, data: string | null, stat: Stat, acl: Acl[] | null, kind: string,
  *   owner: string | null, ttl_ms: number | null, watches: number | null,
  *   watch_details: {session: string, path: string, kinds: string[]}[], member: number | null,
- *   password_verified: boolean, may_change: boolean, last_zxid: string,
+ *   password_verified: boolean, may_change: boolean, may_administer: boolean, identities: string[], last_zxid: string,
  * }} Znode
  * @typedef {{name: string, children: number, length: number, ephemeral: boolean, unreadable: boolean}} Child
- * @typedef {{children: Child[], total: number, matching: number}} Children
- * @typedef {{paths: string[], looked_at: number, is_whole: boolean, unreadable: number}} Found
+ * @typedef {{children: Child[], total: number, page: Position}} Children
+ * @typedef {{
+ *   paths: string[], page: Position, looked_at: number, is_whole: boolean, unreadable: number, unmatched_path: string | null,
+ * }} Found
  * @typedef {{text: string, length: number | null, data: string | null}} Value
  * @typedef {{
- *   path: string, zxid: string, time: number, session: string | null, users: string[], what: string,
+ *   path: string, zxid: string, time: number, session: string | null, users: string[] | null, what: string,
  *   before: Value | null, after: Value | null, detail: string | null,
  * }} Change
- * @typedef {{changes: Change[], total: number, notes: string[]}} History
+ * @typedef {{changes: Change[], page: Position, notes: string[]}} History
  * @typedef {{
  *   id: string, address: string | null, member: number | null, since: number | null,
  *   timeout_ms: number, ephemerals: number, users: string[], watch_count: number | null,
  * }} Session
- * @typedef {{sessions: Session[], total: number, matching: number, missing: string[]}} Sessions
+ * @typedef {{sessions: Session[], total: number, page: Position, missing: string[]}} Sessions
  * @typedef {Session & {
- *   owns: string[], watches: string[], watched: number, watch_details: {kinds: string[], exists: boolean}[],
+ *   owns: string[], owns_page: Position, watches: string[], watches_page: Position, watched: number | null,
+ *   watch_details: {kinds: string[], exists: boolean}[], missing: string[],
  * }} SessionDetails
  * @typedef {{explanation: string, next_step: string}} Cause
  * @typedef {{observations: string[], causes: Cause[], loss_causes?: Cause[]}} Diagnosis
@@ -57,10 +61,11 @@
  *   omitted_until_ms: number | null,
  * }} EventRecord
  * @typedef {{
- *   events: {
- *     time_ms: number, member: number | null, session: string | null, client: string | null, text: string,
- *     repetitions?: {count: number, first_ms: number}, is_folded?: boolean,
- *   }[],
+ *   time_ms: number, member: number | null, session: string | null, client: string | null, text: string, users: string[],
+ *   repetitions?: {count: number, first_ms: number}, sessions?: string[], is_folded?: boolean,
+ * }} TimelineEntry
+ * @typedef {{
+ *   events: TimelineEntry[],
  *   elections: {time_ms: number, leader: number, explanation: string | null}[],
  *   records: EventRecord[], missing: string[], diagnosis: Diagnosis | null, clients: ClientDetails | null,
  * }} Timeline
@@ -89,20 +94,20 @@
  *   name: string, holds: boolean, session: string | null, address: string | null, member: number | null,
  *   created: number | null, parent: string | null,
  * }} Contender
- * @typedef {{recipe: string, contenders: Contender[], total: number, missing: string[], redacted: boolean}} LockQueue
+ * @typedef {{recipe: string, contenders: Contender[], total: number, missing: string[], redacted: boolean, at: number}} LockQueue
  * @typedef {{
  *   zxid: string, znodes: number, bytes: number, ephemerals: number, unreadable: number, paths: string[],
  *   is_complete: boolean,
  * }} Subtree
  * @typedef {{now: number, soft: number | null, hard: number | null}} Use
- * @typedef {{path: string, znodes: Use, bytes: Use, enforced: boolean}} Quota
+ * @typedef {{path: string, znodes: Use, bytes: Use, enforced: boolean | null}} Quota
  */
 
 /** The time limit of a read. An answer may wait twice for another member, for 3 s each. */
 export const READ_TIMEOUT_MS = 10_000;
 
-/** The time limit of a write. The server waits up to 10 s for its check, and as long for the write. */
-const WRITE_TIMEOUT_MS = 25_000;
+/** The time limit of a write. The server takes up to 15 s for its checks, and 10 s for the write. */
+const WRITE_TIMEOUT_MS = 30_000;
 
 /** A failed request, with a message for the user. The status is 0 if the server's response is unknown. */
 export class Refused extends Error {
@@ -118,6 +123,11 @@ export class Refused extends Error {
   /** Whether the same request would fail again. */
   get isFinal() {
     return this.status >= 400 && this.status < 500;
+  }
+
+  /** Whether the server would apply the change if the user insisted. */
+  get needsConfirmation() {
+    return this.status === 428;
   }
 }
 

@@ -1,14 +1,15 @@
 /** Dialogs that change znodes, where the server allows it. */
 
+import { aclTable } from "./acl.js";
 import { Refused, ask, base64, bytesOf, change } from "./api.js";
 import { ConflictGuard } from "./conflict.js";
 import { Confirmation, announce, dialog } from "./dialog.js";
-import { fill, make } from "./dom.js";
+import { button, fill, make } from "./dom.js";
 import { bytes, count, counted, join, visiblePath } from "./format.js";
 import { runQuery } from "./query.js";
-import { jsonError, plainForm } from "./value.js";
+import { download, jsonError, plainForm } from "./value.js";
 
-/** @import { Subtree, Znode } from "./api.js" */
+/** @import { Acl, Subtree, Znode } from "./api.js" */
 
 /**
  * @param {Znode} znode
@@ -23,15 +24,22 @@ export function edit(znode, text) {
   // A bare number or boolean is more likely plain text than JSON.
   const wasJson = /^\s*[[{"]/.test(text) && jsonError(text) === null;
   const invalidJson = new Confirmation("Save as invalid JSON");
-  const guard = new ConflictGuard(znode, "version", (other) => make("pre", {}, plainForm(bytesOf(other.data ?? ""))));
-  return dialog(`Edit ${visiblePath(znode.path)}`, "Save", [data, guard.element, invalidJson.element], () => {
+  const guard = new ConflictGuard(znode, "version", conflictingValue);
+  const apply = () => {
     const error = wasJson && !invalidJson.isGiven && jsonError(data.value);
     if (error) {
       invalidJson.request();
       throw new Refused(0, `Not saved. The current value is valid JSON, but the new value is not: ${error}`);
     }
     return guard.save({ what: "set", data: data.value === initial ? znode.data : base64(data.value.replaceAll("\n", ending)) });
-  });
+  };
+  return dialog(`Edit ${visiblePath(znode.path)}`, "Save", [data, guard.element, invalidJson.element], apply, { isEditor: true });
+}
+
+/** @param {Znode} other */
+function conflictingValue({ path, data }) {
+  const value = bytesOf(data ?? "");
+  return make("div", {}, make("pre", {}, plainForm(value)), value.length > 0 && button("Download", () => download(path, value)));
 }
 
 /** @param {Znode} znode */
@@ -76,13 +84,18 @@ function removeSubtree(path) {
   const progress = make("p", { role: "status" });
   /** @type {string | null} The zxid of the preview that is shown. */
   let previewed = null;
+  /** Whether the subtree has yet to be compared with that preview. */
+  let isFirstBatch = true;
   let deleted = 0;
+  const anyway = new Confirmation("Delete anyway");
   const onOpen = (/** @type {AbortSignal} */ closed) =>
     runQuery(contents, closed, "Counting znodes…", async (signal) => {
       previewed = null;
+      anyway.withdraw();
       /** @type {Subtree} */
       const preview = await ask("subtree", { path }, signal);
       previewed = preview.zxid;
+      isFirstBatch = true;
       return describeSubtree(preview);
     });
   const apply = async (/** @type {AbortSignal} */ closed) => {
@@ -92,9 +105,14 @@ function removeSubtree(path) {
     }
     const summary = () => `Stopped after deleting ${counted(deleted, "znode")} below ${visiblePath(path)}.`;
     while (!closed.aborted) {
-      const batch = await change({ what: "deleteall", path, zxid }).catch((/** @type {Refused} */ error) => {
+      const request = { what: "deleteall", path, zxid, keep_changed: isFirstBatch && !anyway.isGiven };
+      const batch = await change(request).catch((/** @type {Refused} */ error) => {
+        if (error.needsConfirmation) {
+          anyway.request();
+        }
         throw deleted ? new Refused(error.status, `${summary()} The next batch failed. ${error.message}`) : error;
       });
+      isFirstBatch = false;
       deleted += batch.deleted ?? 0;
       fill(progress, `Deleted ${counted(deleted, "znode")}.`);
       if (batch.is_complete) {
@@ -105,10 +123,28 @@ function removeSubtree(path) {
     throw new Refused(0, `${summary()} The others remain.`);
   };
   const title = `Delete ${visiblePath(path)} and everything below it?`;
-  return dialog(title, "Delete all", [contents, progress], apply, { isDestructive: true, onOpen });
+  return dialog(title, "Delete all", [contents, progress, anyway.element], apply, { isDestructive: true, onOpen });
 }
 
-/** @param {string} parent */
+/**
+ * Returns the ACLs that a new child can get. `shown` is what the server makes of `sent`.
+ * @param {Znode} parent
+ * @returns {{label: string, sent: Acl[], shown?: Acl[]}[]}
+ */
+function aclChoices({ acl, identities, may_administer }) {
+  const grantAll = (/** @type {string} */ identity) => {
+    const [scheme = "", ...id] = identity.split(":");
+    return { scheme, id: id.join(":"), permissions: "cdrwa" };
+  };
+  return [
+    { label: "Open to everyone", sent: [grantAll("world:anyone")] },
+    // Without the admin permission, the parent's ACL lacks its password hashes.
+    ...(may_administer && acl ? [{ label: "Same as the parent", sent: acl }] : []),
+    ...(identities.length ? [{ label: "Only me", sent: [grantAll("auth:")], shown: identities.map(grantAll) }] : []),
+  ];
+}
+
+/** @param {Znode} parent */
 export function create(parent) {
   const name = make("input", { required: true, autofocus: true, spellcheck: "false" });
   const data = make("textarea", { rows: "6", spellcheck: "false" });
@@ -119,20 +155,28 @@ export function create(parent) {
     make("option", { value: "sequential" }, "Persistent sequential"),
     make("option", { value: "container" }, "Container"),
   );
-  const isPrivate = make("input", { type: "checkbox" });
+  const choices = aclChoices(parent);
+  const preview = make("div", { class: "new-acl" });
+  const showAcl = () => {
+    const choice = choices[acl.selectedIndex];
+    fill(preview, choice && aclTable({ acl: choice.shown ?? choice.sent }));
+  };
+  const acl = make("select", { name: "acl", onchange: showAcl }, ...choices.map(({ label }) => make("option", {}, label)));
+  showAcl();
   const parts = [
     make("label", {}, "Name", name),
     make("label", {}, "Data", data),
     make("label", {}, "Type", kind),
-    make("label", { class: "check" }, isPrivate, "Restrict the ACL to my user (requires sign-in)"),
+    make("label", {}, "ACL", acl),
+    preview,
   ];
-  return dialog(`New znode under ${visiblePath(parent)}`, "Create", parts, () =>
+  const apply = () =>
     change({
       what: "create",
-      path: join(parent, name.value),
+      path: join(parent.path, name.value),
       data: base64(data.value),
       kind: kind.value,
-      private: isPrivate.checked,
-    }),
-  );
+      acl: choices[acl.selectedIndex]?.sent,
+    });
+  return dialog(`New znode under ${visiblePath(parent.path)}`, "Create", parts, apply, { isEditor: true });
 }

@@ -1,9 +1,10 @@
 /** The children of a znode, in pages and with a filter. */
 
 import { ask } from "./api.js";
-import { button, fill, make } from "./dom.js";
+import { fill, make } from "./dom.js";
 import { filterField } from "./filter.js";
 import { brief, bytes, count, join, link, visiblePath } from "./format.js";
+import { Pager } from "./pager.js";
 
 /** @import { Child, Children, Znode } from "./api.js" */
 
@@ -15,19 +16,15 @@ const SCANNED_CHILDREN_PER_MS = 50;
 export class ChildList {
   /** @param {() => void} refresh is called when the user wants other children */
   constructor(refresh) {
-    this.pages = 1;
+    this.pager = new Pager("children", refresh);
     /** @type {{query: string, zxid: string, at: number} | null} What the list shows. */
     this.shown = null;
     this.list = make("div", { onkeydown: move });
     this.filter = filterField("Filter by name", () => {
-      this.pages = 1;
+      this.pager.reset();
       refresh();
     });
     this.filter.hidden = true;
-    this.showMore = () => {
-      this.pages += 1;
-      refresh();
-    };
     this.element = make("section", { class: "list", "aria-label": "Children" }, this.filter, this.list);
   }
 
@@ -38,30 +35,20 @@ export class ChildList {
   async update({ path, stat, last_zxid: zxid }, signal) {
     const { shown } = this;
     const part = this.filter.value;
-    const query = JSON.stringify([stat.pzxid, part, this.pages]);
-    const pauseMs = (this.pages * stat.children) / SCANNED_CHILDREN_PER_MS;
+    const query = JSON.stringify([stat.pzxid, part, this.pager.parameters]);
+    const pauseMs = stat.children / SCANNED_CHILDREN_PER_MS;
     if (shown?.query === query && (shown.zxid === zxid || Date.now() - shown.at < pauseMs)) {
       return;
     }
-    /** @type {Child[]} */
-    const children = [];
-    let total = 0;
-    let hasMore = true;
-    for (let page = 0; page < this.pages && hasMore; page += 1) {
-      /** @type {Children} */
-      const answer = await ask("children", { path, part, after: children.at(-1)?.name ?? "" }, signal);
-      children.push(...answer.children);
-      total = answer.total;
-      hasMore = answer.matching > answer.children.length;
-    }
+    /** @type {Children} */
+    const { children, total, page } = await ask("children", { path, part, ...this.pager.parameters }, signal);
     this.shown = { query, zxid, at: Date.now() };
     this.filter.hidden = total < MIN_CHILDREN_FOR_FILTER && !part && document.activeElement !== this.filter;
     const note = total ? `${count(total)} ${total === 1 ? "child" : "children"}` : "No children";
     fill(
       this.list,
-      make("p", { class: "soft", role: "status" }, note, total > 0 && !children.length && ", none matching"),
-      make("ul", { class: "children" }, ...children.map((child) => item(path, child))),
-      hasMore && button("Show more", this.showMore),
+      make("p", { class: "soft", role: "status" }, note, total > 0 && !page.total && ", none matching"),
+      this.pager.frame(page, children.length, make("ul", { class: "children" }, ...children.map((child) => item(path, child)))),
     );
   }
 }

@@ -14,16 +14,49 @@ export function announce(text, isFailure = false) {
   byId("outcome").className = isFailure ? "bad" : "";
 }
 
+/** Returns whether the open dialog has a draft that the user has edited. */
+let hasDraft = () => false;
+
+/** Returns whether the open dialog may be closed. Asks the user if that would discard a draft. */
+export const confirmDiscard = () => !hasDraft() || confirm("Discard your unsaved changes?");
+
+addEventListener("beforeunload", (event) => hasDraft() && event.preventDefault());
+
+/**
+ * Makes Escape, Back and leaving the page ask before they discard the edits in a dialog.
+ * @param {HTMLDialogElement} box
+ * @param {AbortSignal} closed
+ */
+function guardDraft(box, closed) {
+  const read = () => {
+    const fields = /** @type {NodeListOf<HTMLInputElement>} */ (box.querySelectorAll("input, textarea, select"));
+    const edited = [...fields].filter((field) => !field.closest(".confirmation"));
+    return JSON.stringify(edited.map((field) => [field.value, field.checked]));
+  };
+  const initial = read();
+  hasDraft = () => box.open && read() !== initial;
+  const onDismiss = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (confirmDiscard()) {
+      box.close();
+    }
+  };
+  box.addEventListener("cancel", onDismiss);
+  // A browser ignores the refusal of a second cancel event, but not that of the key.
+  addEventListener("keydown", (event) => event.key === "Escape" && !event.isComposing && onDismiss(event), { signal: closed });
+}
+
 /**
  * Shows a dialog until `apply` succeeds or the user closes it. Resolves to the path that was changed, or to null.
  * @param {string} title
  * @param {string} verb
  * @param {import("./dom.js").Part[]} parts
  * @param {(closed: AbortSignal) => Promise<{path?: string}>} apply
- * @param {{isDestructive?: boolean, onOpen?: (closed: AbortSignal) => void}} options a destructive dialog focuses Cancel
+ * @param {{isDestructive?: boolean, isEditor?: boolean, onOpen?: (closed: AbortSignal) => void}} options a destructive dialog
+ *   focuses Cancel, and an editor protects its draft
  * @returns {Promise<string | null>}
  */
-export function dialog(title, verb, parts, apply, { isDestructive = false, onOpen } = {}) {
+export function dialog(title, verb, parts, apply, { isDestructive = false, isEditor = false, onOpen } = {}) {
   if (document.querySelector("dialog")) {
     return Promise.resolve(null);
   }
@@ -68,6 +101,9 @@ export function dialog(title, verb, parts, apply, { isDestructive = false, onOpe
     document.body.append(box);
     onOpen?.(closed.signal);
     box.showModal();
+    if (isEditor) {
+      guardDraft(box, closed.signal);
+    }
     if (isDestructive) {
       cancel.focus();
     }
@@ -89,5 +125,10 @@ export class Confirmation {
   request() {
     this.checkbox.checked = false;
     this.element.hidden = false;
+  }
+
+  withdraw() {
+    this.checkbox.checked = false;
+    this.element.hidden = true;
   }
 }

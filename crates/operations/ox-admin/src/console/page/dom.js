@@ -85,6 +85,10 @@ function patchNode(node, model) {
   if (node instanceof HTMLElement && model instanceof HTMLElement) {
     for (const name of new Set([...node.getAttributeNames(), ...model.getAttributeNames()])) {
       const value = model.getAttribute(name);
+      // The user decides whether details are open.
+      if (name === "open") {
+        continue;
+      }
       if (value === null) {
         node.removeAttribute(name);
       } else if (value !== node.getAttribute(name)) {
@@ -110,19 +114,27 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
  */
 export const button = (label, onclick) => make("button", { type: "button", "data-key": label, onclick }, label);
 
+/** A word that is too long for a column, such as a path or a hash. Only its cell may break inside words. */
+const LONG_WORD = /\S{32}/;
+
 /**
  * A table that a narrow screen shows as a list.
  * @param {string[]} heads
  * @param {Part[][]} rows
- * @param {number} keyColumn the column that identifies a row across refreshes
+ * @param {number} keyColumn the column whose text, or whose element's `data-key`, identifies a row across refreshes
  */
 export function table(heads, rows, keyColumn = 0) {
   const head = make("tr", {}, ...heads.map((text) => make("th", { scope: "col" }, text)));
   const body = rows.map((row) => {
-    const cells = row.map((cell, at) => make("td", { "data-head": heads[at] ?? "" }, cell));
-    return make("tr", { "data-key": cells[keyColumn]?.textContent ?? "" }, ...cells);
+    const cells = row.map((part, at) => {
+      const cell = make("td", { "data-head": heads[at] ?? "" }, part);
+      cell.classList.toggle("long", LONG_WORD.test(cell.textContent));
+      return cell;
+    });
+    const key = cells[keyColumn];
+    return make("tr", { "data-key": key?.firstElementChild?.getAttribute("data-key") ?? key?.textContent ?? "" }, ...cells);
   });
-  return make("table", { "data-key": heads.join() }, make("thead", {}, head), make("tbody", {}, ...body));
+  return make("div", { class: "table", "data-key": heads.join() }, make("table", {}, make("thead", {}, head), make("tbody", {}, ...body)));
 }
 
 /**

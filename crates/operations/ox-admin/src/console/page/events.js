@@ -2,11 +2,12 @@
 
 import { ask } from "./api.js";
 import { facts, fill, make, put, table } from "./dom.js";
-import { count, preciseTime, time, visible } from "./format.js";
+import { count, counted, isClaimed, isSessionId, preciseTime, time, visible } from "./format.js";
+import { sessionLink } from "./links.js";
 import { Feed } from "./refresh.js";
 import { recentRequests } from "./requests.js";
 
-/** @import { Diagnosis, EventRecord, Timeline } from "./api.js" */
+/** @import { Diagnosis, EventRecord, Timeline, TimelineEntry } from "./api.js" */
 
 const MAX_ROWS = 500;
 
@@ -21,7 +22,7 @@ export function show(place, client, signal) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const text = field.value.trim();
-    location.hash = `#/${/^-?(0x[0-9a-f]+|\d+)$/i.test(text) ? "sessions" : "events"}/${encodeURIComponent(text)}`;
+    location.hash = `#/${isSessionId(text) ? "sessions" : "events"}/${encodeURIComponent(text)}`;
   };
   const list = make("section", {});
   put(
@@ -38,25 +39,31 @@ export function show(place, client, signal) {
   });
 }
 
+/** @param {TimelineEntry} entry */
+function eventCells({ time_ms, member, session, sessions = [], client, text, users, repetitions }) {
+  const series = repetitions ? `the last of ${count(repetitions.count)} since ${preciseTime(repetitions.first_ms)}: ` : "";
+  const links = make("ul", { class: "paths" }, ...sessions.map((id) => make("li", { "data-key": id }, sessionLink(id))));
+  return [
+    // A series keeps its row while it grows.
+    make("span", { "data-key": String(repetitions?.first_ms ?? time_ms) }, preciseTime(time_ms)),
+    String(member ?? ""),
+    sessions.length > 1 ? make("details", {}, make("summary", {}, counted(sessions.length, "session")), links) : session && sessionLink(session),
+    client && make("a", { href: `#/events/${encodeURIComponent(client.replace(/:\d+$/, ""))}`, title: "Show this host's events" }, client),
+    series + visible(text) + (users.some(isClaimed) ? " (digest users are unverified)" : ""),
+  ];
+}
+
 /** @param {Timeline} result */
 export function timeline({ events, elections, records, missing }) {
   const entries = [
-    ...events.filter((event) => !event.is_folded).map(({ time_ms, member, session, client, text, repetitions }) => ({
-      time_ms,
-      cells: [
-        String(member ?? ""),
-        session && make("a", { href: `#/sessions/${session}` }, session),
-        client,
-        (repetitions ? `the last of ${count(repetitions.count)} since ${preciseTime(repetitions.first_ms)}: ` : "") + visible(text),
-      ],
-    })),
+    ...events.filter((event) => !event.is_folded).map((event) => ({ time_ms: event.time_ms, cells: eventCells(event) })),
     ...elections.map(({ time_ms, leader, explanation }) => ({
       time_ms,
-      cells: [String(leader), "", "", make("strong", {}, `elected leader: ${visible(explanation ?? "")}`)],
+      cells: [preciseTime(time_ms), String(leader), "", "", make("strong", {}, `elected leader: ${visible(explanation ?? "")}`)],
     })),
   ];
   const newest = entries.sort((one, other) => one.time_ms - other.time_ms).slice(-MAX_ROWS).reverse();
-  const rows = newest.map(({ time_ms, cells }) => [preciseTime(time_ms), ...cells]);
+  const rows = newest.map(({ cells }) => cells);
   return [
     ...missing.map((reason) => make("p", { class: "warn" }, `Events are missing for ${visible(reason)}`)),
     make("h2", {}, "Timeline, newest first"),

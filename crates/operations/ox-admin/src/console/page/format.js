@@ -96,6 +96,18 @@ export const visiblePath = (path) =>
     .replace(/(?<=^|\/) +| +(?=$|\/)| {2,}/g, (spaces) => "␣".repeat(spaces.length));
 
 /**
+ * Returns whether a user's name is only a claim. The digest scheme accepts any name with any password.
+ * @param {string} user as `scheme:name`
+ */
+export const isClaimed = (user) => user.startsWith("digest:");
+
+/** @param {string[]} users */
+export const userNames = (users) => users.map((user) => visible(user) + (isClaimed(user) ? " (unverified)" : "")).join(" ");
+
+/** @param {string} text */
+export const isSessionId = (text) => /^-?(0x[0-9a-f]+|\d+)$/i.test(text);
+
+/**
  * The place of a znode on this page.
  * @param {string} path
  */

@@ -3,12 +3,21 @@
 import { Refused, ask, attempt, bytesOf } from "./api.js";
 import { announce } from "./dialog.js";
 import { button, facts, fill, make } from "./dom.js";
-import { counted, link, time, visible, visiblePath } from "./format.js";
+import { counted, time, userNames, visible } from "./format.js";
+import { pathLink, sessionLink } from "./links.js";
+import { Pager } from "./pager.js";
 import { QUERY_TIMEOUT_MS, runQuery } from "./query.js";
-import { sessionLink } from "./sessions.js";
 import { download } from "./value.js";
 
 /** @import { Change, History } from "./api.js" */
+
+/** @param {string[] | null} users */
+function describeUsers(users) {
+  if (users === null) {
+    return "user unknown (no reachable member has a record of it)";
+  }
+  return users.length ? `user ${userNames(users)}` : "anonymous";
+}
 
 /** A section that reads the logs while it is open. */
 export class HistoryView {
@@ -19,6 +28,7 @@ export class HistoryView {
   constructor(path, signal) {
     this.path = path;
     this.running = new AbortController();
+    this.pager = new Pager("history", () => this.restart());
     this.list = make("div", {});
     this.element = make("details", { ontoggle: () => this.restart() }, make("summary", {}, "History"), this.list);
     signal.addEventListener("abort", () => this.cancel());
@@ -37,13 +47,13 @@ export class HistoryView {
     this.running = new AbortController();
     runQuery(this.list, this.running.signal, "Reading the transaction logs…", async (signal) => {
       /** @type {History} */
-      const { changes, total, notes } = await ask("history", { path: this.path }, signal);
-      const text = total
-        ? `${counted(total, "change")} in this server's transaction logs${changes.length < total ? `; showing the latest ${changes.length}` : ""}.`
+      const { changes, page, notes } = await ask("history", { path: this.path, ...this.pager.parameters }, signal);
+      const text = page.total
+        ? `${counted(page.total, "change")} in this server's transaction logs, newest first.`
         : "This server's transaction logs contain no changes that you have permission to view.";
       return [
         ...[text, ...notes].map((note) => make("p", { class: "soft" }, visible(note))),
-        make("ol", { class: "changes" }, ...changes.map((change) => this.entry(change))),
+        this.pager.frame(page, changes.length, make("ol", { class: "changes" }, ...changes.map((change) => this.entry(change)))),
       ];
     });
   }
@@ -58,13 +68,13 @@ export class HistoryView {
     return make(
       "li",
       {},
-      change.path !== this.path && make("a", { href: link(change.path) }, visiblePath(change.path)),
+      change.path !== this.path && pathLink(change.path),
       " ",
       make("strong", {}, change.what),
       change.detail && ` (${change.detail})`,
       ` ${time(change.time)}, ${change.zxid}${change.session ? ", session " : ""}`,
       change.session && sessionLink(change.session),
-      change.users.length > 0 && `, user ${visible(change.users.join(" "))}`,
+      change.session && `, ${describeUsers(change.users)}`,
       facts([
         ["Before", state("before")],
         ["After", state("after")],

@@ -2,7 +2,7 @@
 
 import { identify } from "./api.js";
 import { dialog } from "./dialog.js";
-import { byId, make } from "./dom.js";
+import { byId, fill, make } from "./dom.js";
 import { visible } from "./format.js";
 
 const button = byId("identity");
@@ -10,10 +10,24 @@ const notice = byId("unverified");
 
 let currentUser = "";
 
+/** The name for a user who has not entered a password. */
+let defaultName = "Anonymous";
+
+/**
+ * Shows the identity of a client certificate, which the browser presents without a sign-in.
+ * @param {string[]} identities
+ */
+export function showCertificate(identities) {
+  defaultName = visible(identities.findLast((identity) => identity.startsWith("x509:")) ?? "Anonymous");
+  if (currentUser === "") {
+    showIdentity(false);
+  }
+}
+
 /** @param {boolean} isVerified */
 export function showIdentity(isVerified) {
   const isPending = currentUser !== "" && !isVerified;
-  button.textContent = isPending ? "Unverified" : currentUser || "Anonymous";
+  fill(button, isPending ? "Unverified" : currentUser || defaultName);
   byId("sign-out").hidden = currentUser === "";
   notice.hidden = !isPending;
   notice.textContent = `The password for ${currentUser} matches no superuser or SASL user, and may be wrong. To verify a digest password, open a znode that requires it.`;

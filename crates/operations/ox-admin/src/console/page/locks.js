@@ -3,7 +3,8 @@
 import { ask } from "./api.js";
 import { fill, make, table } from "./dom.js";
 import { count, duration, join, link, visiblePath } from "./format.js";
-import { client, missingNotes, sessionLink } from "./sessions.js";
+import { sessionLink } from "./links.js";
+import { client, missingNotes } from "./sessions.js";
 
 /** @import { Contender, LockQueue, Znode } from "./api.js" */
 
@@ -50,7 +51,7 @@ export class LockView {
       make("a", { href: link(join(contender.parent ?? path, contender.name)), title: visiblePath(contender.name) }, visiblePath(contender.name.slice(-10))),
       contender.session && sessionLink(contender.session),
       contender.session ? clientOf(contender) : "not ephemeral, or not readable",
-      contender.created === null ? "" : duration(Math.max(0, Date.now() - contender.created)),
+      contender.created === null ? "" : duration(Math.max(0, queue.at - contender.created)),
     ];
     const heads = [...(isLock ? ["State"] : []), "Sequence", "Session", "Client", "Age"];
     const shown = queue.contenders.length;

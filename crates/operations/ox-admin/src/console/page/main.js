@@ -1,10 +1,11 @@
 /** Shows the page that the address names. */
 
 import { ask } from "./api.js";
-import { announce } from "./dialog.js";
+import { announce, confirmDiscard } from "./dialog.js";
 import { byId, fill } from "./dom.js";
 import * as events from "./events.js";
-import { signIn, switchUser } from "./identity.js";
+import { showCertificate, signIn, switchUser } from "./identity.js";
+import * as navigation from "./navigation.js";
 import * as overview from "./overview.js";
 import * as quotas from "./quotas.js";
 import { Feed } from "./refresh.js";
@@ -30,12 +31,13 @@ const field = /** @type {HTMLInputElement} */ (form.querySelector("input"));
 let showing = new AbortController();
 
 /**
- * Shows a notice while this server may lack the ensemble's latest writes.
+ * Shows the user's certificate, and a notice while this server may lack the ensemble's latest writes.
  * @param {AbortSignal} signal
  */
 async function checkServing(signal) {
   /** @type {import("./api.js").Overview} */
-  const { serves, role } = await ask("overview", { local: "true" }, signal);
+  const { serves, role, identities } = await ask("overview", { local: "true" }, signal);
+  showCertificate(identities);
   const state = role === "read-only" ? "has no quorum, and serves only read-only clients" : "is not serving requests";
   // A leader has the latest data even if it serves no clients.
   const isCurrent = role === "leader" || (serves && role !== "read-only");
@@ -70,6 +72,7 @@ function show() {
   document.querySelector("dialog")?.close();
   announce("");
   fill(place);
+  navigation.enter(place, signal);
   new Feed(signal, byId("stale"), checkServing, SERVING_TIMEOUT_MS);
   (pages.get(name) ?? overview).show(place, rest.map(decode).join("/"), signal);
 }
@@ -87,7 +90,12 @@ form.addEventListener("submit", (event) => {
     location.hash = hash;
   }
 });
-addEventListener("hashchange", () => {
+addEventListener("hashchange", ({ oldURL }) => {
+  if (!confirmDiscard()) {
+    navigation.stay(oldURL);
+    return;
+  }
+  navigation.leave(oldURL);
   show();
   place.focus({ preventScroll: true });
 });

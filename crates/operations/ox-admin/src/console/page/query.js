@@ -10,7 +10,7 @@ import { duration, visible } from "./format.js";
 export const QUERY_TIMEOUT_MS = 300_000;
 
 /**
- * Runs a query and shows its result in `place`, until `signal` cancels it.
+ * Runs a query and shows its result in `place`, until `signal` cancels it. Returns a function that runs it again.
  * @param {HTMLElement} place
  * @param {AbortSignal} signal
  * @param {string} activity is shown while the query runs
@@ -50,4 +50,5 @@ export function runQuery(place, signal, activity, load) {
   signal.addEventListener("abort", () => clearInterval(timer));
   place.replaceChildren(make("p", { class: "query" }, status, button("Refresh", run)), result);
   run();
+  return run;
 }

@@ -2,7 +2,8 @@
 
 import { ask } from "./api.js";
 import { fill, make, put, table } from "./dom.js";
-import { bytes, count, link, visiblePath } from "./format.js";
+import { bytes, count } from "./format.js";
+import { pathLink } from "./links.js";
 import { Feed } from "./refresh.js";
 
 /** @import { Quota, Use } from "./api.js" */
@@ -11,21 +12,29 @@ import { Feed } from "./refresh.js";
  * @param {Use} use
  * @param {(value: number) => string} write
  */
-function part(use, write) {
-  const limit = use.hard ?? use.soft;
-  if (limit === null) {
-    return make("span", {}, `${write(use.now)}, no limit`);
+function part({ now, soft, hard }, write) {
+  const line = (/** @type {number | null} */ limit, /** @type {string} */ kind) => {
+    if (limit === null) {
+      return null;
+    }
+    const meter = make("meter", { min: "0", max: String(limit || 1), high: String(limit * 0.8), optimum: "0", value: String(now) });
+    const excess = now > limit && make("strong", { class: "bad" }, ` exceeded by ${write(now - limit)}`);
+    return make("div", {}, `${write(now)} of ${write(limit)} (${kind} limit) `, meter, excess);
+  };
+  return (soft ?? hard) === null ? `${write(now)}, no limit` : make("div", {}, line(soft, "soft"), line(hard, "hard"));
+}
+
+/** @param {Quota[]} quotas */
+function enforcementNotice(quotas) {
+  const limited = quotas.find(({ znodes, bytes }) => (znodes.hard ?? bytes.hard) !== null);
+  if (!limited || limited.enforced) {
+    return null;
   }
-  const meter = make("meter", {
-    min: "0",
-    max: String(limit || 1),
-    high: String(limit * 0.8),
-    optimum: "0",
-    value: String(use.now),
-  });
-  const kind = use.hard === null ? "soft limit" : "hard limit";
-  const excess = use.now > limit && make("strong", { class: "bad" }, ` exceeded by ${write(use.now - limit)}`);
-  return make("span", {}, `${write(use.now)} of ${write(limit)} (${kind}) `, meter, excess);
+  const text =
+    limited.enforced === null
+      ? "It is unknown whether hard limits are enforced, because no leader has reported its enforceQuota setting."
+      : "Hard limits are not enforced, because the leader or standalone server lacks enforceQuota=true. Set it on every member.";
+  return make("p", { class: "warn" }, text);
 }
 
 /**
@@ -45,14 +54,13 @@ export function show(place, _rest, signal) {
       return;
     }
     const row = (/** @type {Quota} */ quota) => [
-      make("a", { href: link(quota.path) }, visiblePath(quota.path)),
+      pathLink(quota.path),
       part(quota.znodes, count),
       part(quota.bytes, bytes),
     ];
-    const isIgnored = quotas.some(({ enforced, znodes, bytes }) => !enforced && (znodes.hard ?? bytes.hard) !== null);
     fill(
       list,
-      isIgnored && make("p", { class: "warn" }, "This server does not enforce hard limits. Set enforceQuota=true on every member to enforce them."),
+      enforcementNotice(quotas),
       table(["Subtree", "Znodes", "Data"], quotas.map(row)),
       make("p", { class: "soft" }, "Exceeding a soft limit only logs a warning."),
     );

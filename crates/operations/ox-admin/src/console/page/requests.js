@@ -1,7 +1,8 @@
 /** What sessions have recently asked and been told. Only superusers get these details. */
 
 import { facts, make, table } from "./dom.js";
-import { bytes, count, counted, duration, preciseTime, time, visible, visiblePath } from "./format.js";
+import { bytes, count, counted, duration, preciseTime, time, userNames, visible, visiblePath } from "./format.js";
+import { sessionLink } from "./links.js";
 
 /** @import { ClientDetails, Connection, Failure } from "./api.js" */
 
@@ -33,7 +34,7 @@ function connection(session, record) {
   const requested = record.timeout_ms === record.requested_timeout_ms ? "" : ` (requested: ${duration(record.requested_timeout_ms)})`;
   /** @type {[string, import("./dom.js").Part][]} */
   const pairs = [
-    ["Session", make("a", { href: `#/sessions/${session}` }, session)],
+    ["Session", sessionLink(session)],
     ["Open", closed_ms === null ? `since ${time(since_ms)}` : `from ${time(since_ms)} to ${time(closed_ms)}`],
     ["Negotiated timeout", duration(record.timeout_ms) + requested],
     ["Requests", `${count(record.requests)}, without pings`],
@@ -44,7 +45,7 @@ function connection(session, record) {
     pairs.push(["Traffic", `${bytes(traffic.received_bytes)} received, ${bytes(traffic.sent_bytes)} sent${events}`]);
   }
   if (users.length > 0) {
-    pairs.push(["Authenticated as", visible(users.join(" "))]);
+    pairs.push(["Authenticated as", userNames(users)]);
   }
   if (watches && watches.total > 0) {
     pairs.push(["Watched paths", `${watches.is_estimate ? "about " : ""}${count(watches.total)} (${bytes(watches.bytes)})`]);

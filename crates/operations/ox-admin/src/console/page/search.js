@@ -2,7 +2,9 @@
 
 import { ask } from "./api.js";
 import { make, put } from "./dom.js";
-import { count, counted, link, visiblePath } from "./format.js";
+import { count, counted, visiblePath } from "./format.js";
+import { pathLink } from "./links.js";
+import { Pager } from "./pager.js";
 import { runQuery } from "./query.js";
 
 /** @import { Found } from "./api.js" */
@@ -14,16 +16,19 @@ import { runQuery } from "./query.js";
  */
 export function show(place, text, signal) {
   const results = make("section", {});
+  const pager = new Pager("results", () => rerun());
   put(place, make("h1", {}, "Search results for ", make("q", {}, visiblePath(text))), results);
-  runQuery(results, signal, "Searching…", async (signal) => {
+  const rerun = runQuery(results, signal, "Searching…", async (signal) => {
     /** @type {Found} */
-    const found = await ask("search", { text }, signal);
-    const first = found.paths.length ? `${count(found.paths.length)} found` : "No matches";
-    const more = found.is_whole ? "" : "; results may be incomplete, so try a more specific search";
+    const found = await ask("search", { text, ...pager.parameters }, signal);
+    const { paths, page, unmatched_path: unmatched } = found;
+    const first = page.total ? `${count(page.total)} found` : "No matches";
+    const more = found.is_whole ? "" : " before the time limit, so results may be missing";
     const skipped = found.unreadable ? ` Skipped ${counted(found.unreadable, "subtree")} that you cannot read.` : "";
     return [
       make("p", { class: "soft", role: "status" }, `${first}${more}. Scanned ${counted(found.looked_at, "znode")}.${skipped}`),
-      make("ul", { class: "paths" }, ...found.paths.map((path) => make("li", {}, make("a", { href: link(path) }, visiblePath(path))))),
+      unmatched && make("p", { class: "unmatched" }, "If ", pathLink(unmatched), " was deleted, its page has its history."),
+      pager.frame(page, paths.length, make("ul", { class: "paths" }, ...paths.map((path) => make("li", {}, pathLink(path))))),
     ];
   });
 }

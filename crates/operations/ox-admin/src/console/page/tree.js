@@ -25,6 +25,7 @@ export function show(place, rest, signal) {
   const view = new ZnodeView((changed) => {
     if (changed === path) {
       feed.refresh();
+      history.pager.reset();
       history.restart();
     } else if (changed) {
       location.hash = link(changed);

@@ -52,42 +52,48 @@ export function jsonError(text) {
 const asJson = (text) => (text && /^\s*[[{]/.test(text) && jsonError(text) === null ? text : null);
 
 /**
- * JSON on lines of its own, with all numbers as they were written.
- * @param {string} text
- */
-function indented(text) {
-  let depth = 0;
-  const line = () => `\n${"  ".repeat(depth)}`;
-  const tokens = text.match(/"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/gu) ?? [];
-  return tokens
-    .map((token, at) => {
-      const isEmpty = /[[{]/.test(tokens[at - 1] ?? "") && /^[\]}]$/.test(token);
-      switch (token) {
-        case "[":
-        case "{":
-          depth += 1;
-          return /^[\]}]$/.test(tokens[at + 1] ?? "") ? token : token + line();
-        case "]":
-        case "}":
-          depth -= 1;
-          return isEmpty ? token : line() + token;
-        case ",":
-          return token + line();
-        case ":":
-          return ": ";
-        default:
-          return token;
-      }
-    })
-    .join("");
-}
-
-/**
  * @param {string} text
  * @param {boolean} isCut whether the text is already incomplete
  */
 const shortened = (text, isCut = false) =>
   visible(text.slice(0, MAX_TEXT_LENGTH), true) + (isCut || text.length > MAX_TEXT_LENGTH ? CUT_MARK : "");
+
+/**
+ * JSON on lines of its own, with all numbers as they were written. Stops at the display limit, because the indentation
+ * grows with the square of the depth.
+ * @param {string} text
+ */
+function indented(text) {
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(depth)}`;
+  const tokens = text.slice(0, MAX_TEXT_LENGTH).match(/"(?:[^"\\]|\\.)*"?|[[\]{},:]|[^\s[\]{},:"]+/gu) ?? [];
+  const format = (/** @type {string} */ token, /** @type {number} */ at) => {
+    switch (token) {
+      case "[":
+      case "{":
+        depth += 1;
+        return /^[\]}]$/.test(tokens[at + 1] ?? "") ? token : token + line();
+      case "]":
+      case "}":
+        depth -= 1;
+        return /^[[{]$/.test(tokens[at - 1] ?? "") ? token : line() + token;
+      case ",":
+        return token + line();
+      case ":":
+        return ": ";
+      default:
+        return token;
+    }
+  };
+  let result = "";
+  for (const [at, token] of tokens.entries()) {
+    result += format(token, at);
+    if (result.length > MAX_TEXT_LENGTH) {
+      break;
+    }
+  }
+  return shortened(result, text.length > MAX_TEXT_LENGTH);
+}
 
 /**
  * Decompresses gzip data and formats it. Stops at the display limit, because the data may expand without bound.
@@ -115,8 +121,10 @@ async function gunzipped(data) {
   }
   const plain = buffer.subarray(0, length);
   const text = asText(plain, isCut);
-  const json = asJson(text);
-  return text === null ? hex(plain) : shortened(json ? indented(json) : text, isCut);
+  if (text === null) {
+    return hex(plain);
+  }
+  return !isCut && asJson(text) ? indented(text) : shortened(text, isCut);
 }
 
 /**
@@ -141,7 +149,7 @@ export async function formsOf(data) {
     forms.set("Gzip", await gunzipped(data));
   }
   if (json !== null) {
-    forms.set("JSON", shortened(indented(json)));
+    forms.set("JSON", indented(json));
   }
   if (text !== null) {
     forms.set("Text", shortened(text));

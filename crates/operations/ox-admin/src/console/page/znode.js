@@ -5,7 +5,7 @@ import { bytesOf } from "./api.js";
 import { create, edit, remove } from "./changes.js";
 import { button, facts, fill, make } from "./dom.js";
 import { bytes, count, duration, link, time, visiblePath } from "./format.js";
-import { sessionLink } from "./sessions.js";
+import { sessionLink } from "./links.js";
 import { asText, download, editingObstacle, formsOf } from "./value.js";
 
 /** @import { Znode } from "./api.js" */
@@ -64,7 +64,7 @@ export class ZnodeView {
     };
     const obstacle = znode.may_change && editingObstacle(text);
     const actions = [
-      znode.owner === null && button("New child", () => create(znode.path).then(this.changed)),
+      znode.owner === null && button("New child", () => create(znode).then(this.changed)),
       text !== null && !obstacle && button("Edit", () => edit(znode, text).then(this.changed)),
       znode.path !== "/" && button("Delete", () => remove(znode).then(this.changed)),
     ];
