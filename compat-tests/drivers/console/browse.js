@@ -51,8 +51,8 @@ await run({
     await go("#/tree/many");
     await has(".list p", "3,000 children");
     assert.equal((await page.$$(".children li")).length, 200);
-    await press(".list button", "Show more");
-    await page.waitForFunction(() => document.querySelectorAll(".children li").length === 400);
+    await press(".list button", "Next");
+    await has(".pager", "201–400 of 3,000");
     await page.type(".list input", "n-2999");
     await page.waitForFunction(() => document.querySelectorAll(".children li").length === 1);
   },

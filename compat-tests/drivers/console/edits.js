@@ -3,13 +3,9 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 
-import { client, enter, find, gone, has, intercept, open, page, press, reset, route, run, screenshot, signIn, submit, textOf } from "./harness.js";
+import { client, enter, find, gone, has, intercept, open, page, press, refused, reset, route, run, screenshot, signIn, submit, textOf } from "./harness.js";
 
 const confirm = (label) => press("dialog .check", label);
-const refused = async (verb, message) => {
-  await press("dialog button.main", verb);
-  await has("dialog .bad", message);
-};
 const stored = async (path) => String(await client.get(path));
 const recreate = async (path, data) => {
   await client.delete(path);

@@ -171,12 +171,21 @@ await run(
       await has(".lock h2", "Sequential children");
       assert.doesNotMatch(await textOf(".lock"), /holder/);
     },
-    async "an exceeded hard limit is marked as not enforced"() {
+    async "a lock's age does not depend on the browser's clock"() {
+      await page.evaluate(() => {
+        const { now } = Date;
+        Date.now = () => now() - 600_000;
+      });
+      await open("/lock");
+      await page.waitForFunction(() => /^\d+ (s|min)/.test(document.querySelector(".lock td:last-child")?.textContent));
+    },
+    async "both limits are shown, and a hard one is marked as not enforced"() {
       await client.create("/zookeeper/quota/names");
-      await client.create("/zookeeper/quota/names/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=3");
+      await client.create("/zookeeper/quota/names/zookeeper_limits", "count=2,bytes=-1=;countHardLimit=3");
       await client.create("/zookeeper/quota/names/zookeeper_stats", "count=8,bytes=0");
       await go("#/quotas/");
-      await has("td", "exceeded by 5");
+      await has("td", "8 of 2 (soft limit)  exceeded by 6");
+      await has("td", "8 of 3 (hard limit)  exceeded by 5");
       await has("main p", "enforceQuota=true");
       await screenshot("quotas");
     },

@@ -26,10 +26,28 @@ page.on("console", (message) => {
     troubles.push(message.text());
   }
 });
+
+/** Answers the next question about a draft. */
+let onQuestion = null;
 page.on("dialog", async (dialog) => {
-  troubles.push(`a script of a znode ran: ${dialog.message()}`);
-  await dialog.dismiss();
+  if (dialog.type() === "beforeunload") {
+    await dialog.accept();
+  } else if (dialog.type() === "confirm" && onQuestion) {
+    await onQuestion(dialog);
+  } else {
+    troubles.push(`an unexpected dialog opened: ${dialog.message()}`);
+    await dialog.dismiss();
+  }
 });
+
+/** Runs `action`, which must make the page ask whether to discard a draft. */
+export async function answerDiscard(isAccepted, action) {
+  const answered = new Promise((done, fail) => {
+    onQuestion = (dialog) => done(isAccepted ? dialog.accept() : dialog.dismiss());
+    AbortSignal.timeout(page.getDefaultTimeout()).onabort = () => fail(new Error("the page did not ask"));
+  });
+  await Promise.all([answered, action()]).finally(() => (onQuestion = null));
+}
 
 const input = createInterface({ input: process.stdin });
 
@@ -44,6 +62,8 @@ const hex = (data) => Buffer.from(data).toString("hex");
 /** A client on the ZooKeeper port. */
 export const client = {
   create: (path, data = "", flags = 0) => request("create", { path, data: hex(data), flags }),
+  /** Creates numbered znodes whose values are "value of PATH", and returns their paths. */
+  createMany: (path, count, flags = 0) => request("create many", { path, count, flags }),
   set: (path, data) => request("set", { path, data: hex(data) }),
   delete: (path) => request("delete", { path }),
   /** Replaces the ACL with one entry. */
@@ -76,6 +96,12 @@ export async function open(path) {
 export async function submit(verb) {
   await press("dialog button.main", verb);
   await gone("dialog");
+}
+
+/** Submits a dialog, and waits for its error message. */
+export async function refused(verb, message) {
+  await press("dialog button.main", verb);
+  await has("dialog .bad", message);
 }
 
 /** Opens the editor and replaces its text. */

@@ -18,7 +18,7 @@ await run(
       for (const path of ["/app", "/app/a", "/app/a/<b>"]) {
         await client.create(path, `value of ${path}`);
       }
-      await signIn("ann", "secret");
+      await signIn("root", "wrong");
       await open("/app");
       await press(".data button", "Delete");
       await has("dialog", "3 znodes");
@@ -26,13 +26,14 @@ await run(
       await openHistory("/app");
       await has(".changes li", "/app/a/<b> deleted");
       await has(".changes code", "value of /app/a/<b>");
-      assert.doesNotMatch(await textOf(".changes"), /ann/);
+      assert.doesNotMatch(await textOf(".changes"), /root/);
       await signIn("root", "root-secret");
       await openHistory("/app");
-      await has(".changes li", "user digest:ann via:console");
+      await has(".changes li", "user digest:root (unverified) via:console");
       await screenshot("deleted-subtree");
       await press(".changes a", "0x");
-      await has(".timeline", "user=digest:ann via:console");
+      await has(".timeline td", "user=digest:root via:console");
+      await has(".timeline td", "digest users are unverified");
     },
     async "values and ACLs appear as on the command line"() {
       const long = "x".repeat(5000);

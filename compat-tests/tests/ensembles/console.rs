@@ -4,6 +4,8 @@ mod browser;
 mod cluster_commands;
 mod disclosure;
 mod history;
+mod members;
+mod paging;
 
 use std::fs;
 use std::io::Write as _;
@@ -30,6 +32,13 @@ pub(crate) fn tests() -> Vec<TestCase> {
         browser::edits_change_only_what_the_user_changed,
         browser::pages_are_current_or_marked,
         browser::history_is_faithful,
+        browser::long_lists_can_be_continued,
+        browser::editors_prevent_lockouts_and_lost_drafts,
+        browser::console_works_behind_a_proxy_and_with_a_certificate,
+        members::observer_reports_on_the_other_members,
+        members::facts_of_an_apache_member_are_unknown,
+        members::facts_beyond_a_partition_are_unknown,
+        paging::pages_hold_exactly_what_the_caller_may_see,
         browser::every_page_says_that_its_member_is_not_serving,
         console_enforces_acls,
         history_of_deleted_znodes_needs_a_known_acl,
@@ -113,6 +122,13 @@ fn get(port: &ReservedPort, headers: &str, endpoint: &str) -> HttpResponse {
         headers,
         "",
     )
+}
+
+#[track_caller]
+fn get_json(port: &ReservedPort, headers: &str, endpoint: &str) -> serde_json::Value {
+    let response = get(port, headers, endpoint);
+    assert_eq!(response.status, 200, "{endpoint}: {}", response.body);
+    serde_json::from_str(&response.body).expect("valid JSON")
 }
 
 fn post_change(port: &ReservedPort, headers: &str, body: &str) -> HttpResponse {
@@ -246,7 +262,7 @@ fn history_of_deleted_znodes_needs_a_known_acl() -> Result<(), SkipReason> {
         ann.call_expecting_success(op::DELETE, &version_body(path, -1));
     }
     let total = |headers, path| {
-        get(&port, headers, &format!("history?path={path}")).parse_json()["total"].clone()
+        get(&port, headers, &format!("history?path={path}")).parse_json()["page"]["total"].clone()
     };
     assert_eq!(
         [
@@ -361,8 +377,7 @@ fn abandoned_request_is_cancelled() -> Result<(), SkipReason> {
 
 fn cross_origin_requests_are_rejected() -> Result<(), SkipReason> {
     let (_home, server, port) = start("write")?;
-    let set =
-        r#"{"what": "create", "path": "/a", "data": "", "kind": "persistent", "private": false}"#;
+    let set = r#"{"what": "create", "path": "/a", "data": "", "kind": "persistent", "acl": []}"#;
     for headers in [
         "Host: evil.example\r\n",
         "Host: 127.0.0.1\r\nOrigin: http://evil.example\r\n",

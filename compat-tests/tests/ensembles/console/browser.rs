@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use compat_tests::cache;
-use compat_tests::cluster_command::connect;
+use compat_tests::cluster_command::{connect, describe_client};
 use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::output::Capture as _;
 use compat_tests::ports::ReservedPort;
@@ -17,7 +18,8 @@ use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, print_line};
 use compat_tests::tls::TestCertificates;
 use compat_tests::wire::{
-    Client, EPHEMERAL, SEQUENTIAL, add_watch_body, op, path_body, read_body, set_acl_body,
+    Client, EPHEMERAL, SEQUENTIAL, add_watch_body, op, path_body, read_body, request as wire,
+    set_acl_body,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -85,7 +87,7 @@ pub(super) fn pages_pass_type_check_and_lint() -> Result<(), SkipReason> {
 }
 
 /// Runs a browser test against the console on `port`. `perform` answers the script's requests.
-fn run_script(
+pub(super) fn run_script(
     script: &str,
     scheme: &str,
     port: &ReservedPort,
@@ -122,10 +124,20 @@ fn run_script(
 
 fn perform_client_action(client: &mut Client, action: &str, request: &Value) -> Value {
     let text = |name| request[name].as_str().expect("a string");
-    let number = |name| serde_json::from_value(request[name].clone()).expect("a number");
+    let number = |name| serde_json::from_value::<i32>(request[name].clone()).expect("a number");
     let data = || hex::decode(text("data")).expect("valid hexadecimal");
     let path = text("path");
     match action {
+        "create many" => {
+            let paths = Vec::from_iter((0..number("count")).map(|at| format!("{path}{at:05}")));
+            let create = |path: &String| {
+                wire::create_with_data(path, format!("value of {path}").as_bytes(), number("flags"))
+            };
+            client
+                .pipeline(paths.iter().map(create))
+                .expect("create the znodes");
+            return json!(paths);
+        }
         "create" => return json!(client.create(path, &data(), number("flags"))),
         "get" => return json!(client.get(path).and_then(|(data, _)| data).map(hex::encode)),
         "set" => client.set_data(path, &data()),
@@ -134,6 +146,17 @@ fn perform_client_action(client: &mut Client, action: &str, request: &Value) -> 
         _ => panic!("unknown action: {request}"),
     };
     Value::Null
+}
+
+/// Opens the requested number of sessions, and returns them with their IDs.
+fn open_sessions(address: SocketAddr, request: &Value, timeout_ms: i32) -> (Vec<Client>, Value) {
+    let open = |_| Client::open_session(address, timeout_ms).expect("complete the handshake");
+    let mut clients = Vec::from_iter((0..request["count"].as_u64().expect("a number")).map(open));
+    let ids = clients
+        .iter_mut()
+        .map(|client| describe_client(client).0)
+        .collect();
+    (clients, ids)
 }
 
 /// Runs a browser test against an empty server with the SASL users `bob` and `root`, a superuser.
@@ -159,8 +182,20 @@ fn run_on_new_server(
     }
     let server = setup.start()?;
     let mut client = connect(server.address());
+    let mut others = Vec::new();
     run_script(script, scheme, &port, |action, request| {
         match action {
+            "open sessions" => {
+                let (clients, ids) = open_sessions(server.address(), request, 600_000);
+                others.extend(clients);
+                return ids;
+            }
+            "abandon sessions" => return open_sessions(server.address(), request, 1000).1,
+            "watch" => {
+                for path in request["paths"].as_array().expect("a list") {
+                    client.watch(op::GET_DATA, path.as_str().expect("a string"));
+                }
+            }
             "freeze" => server.send_signal(Signal::STOP),
             "resume" => server.send_signal(Signal::CONT),
             "recovered" => {
@@ -203,6 +238,48 @@ pub(super) fn pages_are_current_or_marked() -> Result<(), SkipReason> {
 
 pub(super) fn history_is_faithful() -> Result<(), SkipReason> {
     run_on_new_server("history.js", "http", &[])
+}
+
+pub(super) fn long_lists_can_be_continued() -> Result<(), SkipReason> {
+    let settings = [
+        ("admin.consolePublicDetails", "true"),
+        ("maxClientCnxns", "0"),
+        ("tickTime", "500"),
+    ];
+    run_on_new_server("lists.js", "http", &settings)
+}
+
+pub(super) fn editors_prevent_lockouts_and_lost_drafts() -> Result<(), SkipReason> {
+    run_on_new_server("safeguards.js", "http", &[])
+}
+
+pub(super) fn console_works_behind_a_proxy_and_with_a_certificate() -> Result<(), SkipReason> {
+    let certificates = TestCertificates::generate()?;
+    let [key, trust] = ["server.pem", "trust-clients.pem"].map(|name| certificates.path(name));
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let [port, secure] = [(); 2].map(|()| ReservedPort::reserve());
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_admin_port(&port)
+        .with_config("admin.console", "write")
+        .with_config("admin.portUnification", "true")
+        .with_config("admin.needClientAuth", "true")
+        .with_config("maxSessionTimeout", "600000")
+        .with_config("secureClientPort", &secure.number().to_string())
+        .with_config("secureClientPortAddress", "127.0.0.1")
+        .with_config("ssl.keyStore.location", &key)
+        .with_config("ssl.trustStore.location", &trust)
+        .with_config("ssl.quorum.keyStore.location", &key)
+        .with_config("ssl.quorum.trustStore.location", &trust)
+        .start()?;
+    let mut client = connect(server.address());
+    run_script("proxy.js", "http", &port, |action, request| match action {
+        "certificate files" => {
+            json!(["clients.crt", "alice.crt", "alice.key"].map(|name| certificates.path(name)))
+        }
+        _ => perform_client_action(&mut client, action, request),
+    })?;
+    server.terminate();
+    Ok(())
 }
 
 pub(super) fn console_works_in_a_browser() -> Result<(), SkipReason> {

@@ -10,15 +10,14 @@ use serde_json::{Value, json};
 
 use super::cluster_commands::start_ensemble;
 use super::{
-    AUTHENTICATED_HEADERS, HOST_HEADER, connect_as, create_private_znode, get, post_change, start,
+    AUTHENTICATED_HEADERS, HOST_HEADER, connect_as, create_private_znode, get, get_json,
+    post_change, start,
 };
 
 const SUPERUSER_HEADERS: &str = "Host: 127.0.0.1\r\nAuthorization: digest super:secret\r\n";
 
 fn history(port: &ReservedPort, headers: &str, path: &str) -> Value {
-    get(port, headers, &format!("history?path={path}"))
-        .parse_json()
-        .into()
+    get_json(port, headers, &format!("history?path={path}"))
 }
 
 fn deleted_paths(history: &Value) -> Vec<&Value> {
@@ -60,7 +59,7 @@ pub(super) fn descendants_need_ancestors_that_could_be_listed() -> Result<(), Sk
         deleted_paths(&anonymous),
         ["/t", "/t/opened", "/t/opened/b"]
     );
-    assert_eq!(anonymous["total"], 7, "{anonymous}");
+    assert_eq!(anonymous["page"]["total"], 7, "{anonymous}");
     for headers in [AUTHENTICATED_HEADERS, SUPERUSER_HEADERS] {
         assert_eq!(deleted_paths(&history(&port, headers, "/t")).len(), 7);
     }
@@ -108,8 +107,9 @@ pub(super) fn user_of_another_members_console_is_named() -> Result<(), SkipReaso
             super::SUPER_DIGEST,
         );
     let (_ensemble, [first, second, _]) = start_ensemble(&plan, home.path())?;
+    let open = json!({"scheme": "world", "id": "anyone", "permissions": "cdrwa"});
     let create =
-        json!({"what": "create", "path": "/a", "data": "", "kind": "persistent", "private": false});
+        json!({"what": "create", "path": "/a", "data": "", "kind": "persistent", "acl": [open]});
     let bare_password = "Host: 127.0.0.1\r\nAuthorization: digest password\r\n";
     assert_eq!(
         post_change(&first, bare_password, &create.to_string()).status,
@@ -123,7 +123,7 @@ pub(super) fn user_of_another_members_console_is_named() -> Result<(), SkipReaso
     }
     let changes = wait_for("the second member to apply the deletion", || {
         let history = history(&second, SUPERUSER_HEADERS, "/a");
-        (history["total"] == 2).then(|| history["changes"].clone())
+        (history["page"]["total"] == 2).then(|| history["changes"].clone())
     });
     assert_eq!(changes[0]["users"], json!(["digest:ann", "via:console"]));
     assert_eq!(changes[1]["users"], json!(["via:console"]));

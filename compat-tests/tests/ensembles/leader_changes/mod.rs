@@ -10,7 +10,7 @@ mod latency;
 mod logging;
 mod mixed;
 mod partitions;
-mod relay;
+pub(crate) mod relay;
 mod session;
 mod session_lifetimes;
 mod slow_uplink;

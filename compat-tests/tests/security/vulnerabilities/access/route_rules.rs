@@ -186,12 +186,19 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
                 r#"{"what": "acl", "path": "{top}", "acl": [], "version": 9}"#,
                 // The error names a znode that is newer than the zxid.
                 r#"{"what": "deleteall", "path": "/zookeeper/quota{top}", "zxid": "0x0"}"#,
+                r#"{"what": "deleteall", "path": "/zookeeper/quota{top}", "zxid": "0x0", "keep_changed": true}"#,
             ],
         )
     },
     acl_checked_route(
         "/console/api/children",
-        &["path=/", "path={top}", "path=/zookeeper/quota{top}"],
+        &[
+            "path=/",
+            "path={top}",
+            "path=/zookeeper/quota{top}",
+            "path=/&after=r",
+            "path=/zookeeper/quota{top}&before=",
+        ],
         &[QuotaName, TopName],
     ),
     acl_checked_route(
@@ -202,6 +209,8 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
             "path={top}-replaced",
             "path={top}-deleted",
             "path={top}-long&zxid={overwrite}",
+            "path={top}-deleted&before={overwrite}:0:/",
+            "path={top}-deleted&after={overwrite}:0:/",
         ],
         &[Value, OldValue, OldValueEnd, DeletedName, Session],
     ),
@@ -219,12 +228,18 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
             "text=/secret",
             "text=/digest-acl/inner/secret-Name-digest",
             "text=secret&below=/zookeeper/quota",
+            "text=secret&after=2:/e",
+            "text=secret&before=2:/s",
         ],
         &[Name, QuotaName, TopName],
     ),
     acl_checked_route(
         "/console/api/session",
-        &["id={session}"],
+        &[
+            "id={session}",
+            "id={session}&owns_after=/e&watches_after=/e",
+            "id={session}&owns_before=/s&watches_before=/s",
+        ],
         &[Name, Session, TopName],
     ),
     http_get_route(
@@ -235,7 +250,11 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
             superuser: &[Name, Session, TopName],
         },
     ),
-    acl_checked_route("/console/api/sessions", &[""], &[Session]),
+    acl_checked_route(
+        "/console/api/sessions",
+        &["", "after=0x1", "before="],
+        &[Session],
+    ),
     acl_checked_route(
         "/console/api/subtree",
         &["path=/zookeeper/quota{top}"],
