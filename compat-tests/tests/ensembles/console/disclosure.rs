@@ -56,7 +56,7 @@ pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReas
     let overview = |headers| Value::from(get(&port, headers, "overview").parse_json());
 
     // The whitelist of the member that is asked applies, and so does that of the one that reports.
-    let public = "address clock_offset_ms connections faults health host id lag problems role source version voter zxid";
+    let public = "address clock_offset_ms connections enforces_quotas faults health host id lag problems role source version voter zxid";
     for (target, shows_second) in [(&closed, false), (&open, true)] {
         let run = status(target);
         let members = &run.json()["members"];
