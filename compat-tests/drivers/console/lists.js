@@ -100,7 +100,7 @@ await run(
       await screenshot("history-pages");
       const entry = await find(".changes li", `${first} created`);
       assert.equal(String(await downloaded(async () => (await entry.$("button")).click())), `value of ${first}`);
-      await page.type("header input", `${last}\n`);
+      await page.type("header input", `${last}/ \n`);
       await press(".unmatched a", last);
       await has(".absent", "does not exist");
       await press("summary", "History");

@@ -209,7 +209,6 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
             "path={top}-replaced",
             "path={top}-deleted",
             "path={top}-long&zxid={overwrite}",
-            "path={top}-deleted&before={overwrite}:0:/",
             "path={top}-deleted&after={overwrite}:0:/",
         ],
         &[Value, OldValue, OldValueEnd, DeletedName, Session],

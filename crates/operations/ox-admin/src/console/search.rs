@@ -31,8 +31,8 @@ pub(super) struct SearchResult {
     is_complete: bool,
     /// The number of znodes whose children the caller may not list.
     unreadable: usize,
-    /// The text, if it is a valid path that the caller cannot discover. It may have been deleted.
-    unmatched_path: Option<String>,
+    /// Whether the text is a valid path that the caller cannot discover. It may have been deleted.
+    is_unmatched_path: bool,
 }
 
 /// How well a znode matches, best first.
@@ -138,7 +138,7 @@ pub(super) async fn handle_search_request(
             scanned: search.scanned,
             is_complete: search.pending.is_empty(),
             unreadable: search.unreadable,
-            unmatched_path: (is_path && !is_found).then(|| text.to_owned()),
+            is_unmatched_path: is_path && !is_found,
         }
     };
     console.run_blocking(search).await

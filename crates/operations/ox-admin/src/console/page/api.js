@@ -37,7 +37,7 @@
  * @typedef {{name: string, children: number, length: number, ephemeral: boolean, unreadable: boolean}} Child
  * @typedef {{children: Child[], total: number, page: Position}} Children
  * @typedef {{
- *   paths: string[], page: Position, looked_at: number, is_whole: boolean, unreadable: number, unmatched_path: string | null,
+ *   paths: string[], page: Position, looked_at: number, is_whole: boolean, unreadable: number, is_unmatched_path: boolean,
  * }} Found
  * @typedef {{text: string, length: number | null, data: string | null}} Value
  * @typedef {{

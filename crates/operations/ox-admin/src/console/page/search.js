@@ -21,7 +21,8 @@ export function show(place, text, signal) {
   const rerun = runQuery(results, signal, "Searching…", async (signal) => {
     /** @type {Found} */
     const found = await ask("search", { text, ...pager.parameters }, signal);
-    const { paths, page, unmatched_path: unmatched } = found;
+    const { paths, page } = found;
+    const unmatched = found.is_unmatched_path && text.trim().replace(/\/+$/, "");
     const first = page.total ? `${count(page.total)} found` : "No matches";
     const more = found.is_whole ? "" : " before the time limit, so results may be missing";
     const skipped = found.unreadable ? ` Skipped ${counted(found.unreadable, "subtree")} that you cannot read.` : "";
