@@ -89,9 +89,7 @@ pub struct MemberStatus {
     pub clock_offset_ms: Option<i64>,
     pub console_url: Option<String>,
     /// The value of `enforceQuota`. Only the leader's has an effect.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub enforces_quotas: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_rules: Option<Vec<RuleReport>>,
     #[serde(skip)]
     pub problems: Vec<Problem>,
