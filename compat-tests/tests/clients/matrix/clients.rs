@@ -127,7 +127,7 @@ pub(crate) fn all_clients() -> Vec<ClientLibrary> {
         })
         .include_in_quick_run(),
         ClientLibrary::new(("go-zookeeper/zk", "1.0.4", "Go proxy"), prepare_go_program),
-        ClientLibrary::new(("node-zookeeper-client", "1.1.3", "npm"), |_| {
+        ClientLibrary::new(("node-zookeeper-client", "1.2.1", "npm"), |_| {
             prepare_node_program()
         }),
         ClientLibrary::new(("zookeeper-client (Rust)", "0.11.2", "crates.io"), |_| {
