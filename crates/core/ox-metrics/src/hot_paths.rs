@@ -74,6 +74,12 @@ impl RequestSampler {
 
     #[inline(never)]
     fn sample_operations(&mut self, request: &ClientRequest, paths: &HotPaths) {
+        let mut count = 0;
+        request.work.for_each_operation(|_| count += 1);
+        if count < self.left {
+            self.left -= count;
+            return;
+        }
         request.work.for_each_operation(|operation| {
             if self.should_sample() {
                 paths.record_request(Some(operation.path));

@@ -177,7 +177,11 @@ impl PendingQuotas {
     /// Updates the pending quotas for a znode change. The calculation is the same one that the data
     /// tree performs when it applies the change. It also runs while quotas are not enforced, because a
     /// reload can change that between two proposals.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "a call costs more than the check, on every write"
+    )]
+    #[inline(always)]
     pub(crate) fn record_change(
         &mut self,
         tree: &DataTree,
@@ -186,9 +190,19 @@ impl PendingQuotas {
     ) {
         let has_quotas = tree.has_quotas() || !self.entries.is_empty();
         if has_quotas || change.path.starts_with(path::QUOTA_PATH) {
-            self.on_quota_znode_changed(tree, pending, change);
-            self.update_usage(tree, pending, change);
+            self.update_quotas(tree, pending, change);
         }
+    }
+
+    #[cold]
+    fn update_quotas(
+        &mut self,
+        tree: &DataTree,
+        pending: &mut PendingView,
+        change: ZnodeChange<'_>,
+    ) {
+        self.on_quota_znode_changed(tree, pending, change);
+        self.update_usage(tree, pending, change);
     }
 
     /// Updates the pending quotas after a change to a `zookeeper_limits` or `zookeeper_stats`
