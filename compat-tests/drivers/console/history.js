@@ -28,7 +28,6 @@ await run(
       await has(".changes code", "value of /app/a/<b>");
       assert.doesNotMatch(await textOf(".changes"), /root/);
       await signIn("root", "root-secret");
-      await openHistory("/app");
       await has(".changes li", "user digest:root (unverified) via:console");
       await screenshot("deleted-subtree");
       await press(".changes a", "0x");

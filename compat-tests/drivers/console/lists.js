@@ -63,6 +63,8 @@ await run(
       await screenshot("folded");
       await press(".timeline details[open] a", ids[2]);
       await has("main h1", ids[2]);
+      await page.goBack();
+      await has(".timeline details[open] a", ids[3]);
       await go("#/sessions/");
       await page.locator("main input[placeholder^=Filter]").fill(` ${ids[3]} `);
       await press(".unmatched a", ids[3]);
@@ -83,6 +85,18 @@ await run(
         assert.equal((await items(".paths li"))[0], "/shop/orders");
         assert.equal(await page.$(".unmatched"), null);
       }
+      await client.create("/shop/orders-old");
+      await go(`#/search/${encodeURIComponent("/shop/orders/")}`);
+      await has("main q", "/shop/orders/");
+      await has("main [role=status]", "1 found");
+    },
+    async "a page beyond the end of a shrinking list gives way to the last page"() {
+      await client.create("/queue");
+      const paths = await client.createMany("/queue/n-", 201);
+      await open("/queue");
+      await turn("children", "Next", "201–201");
+      await client.delete(paths.at(-1));
+      await has(".children-pages a", paths[199].split("/").at(-1));
     },
     async "the first and the last value of a deleted subtree of 20,000 znodes are reached"() {
       await client.create("/big");
@@ -100,6 +114,10 @@ await run(
       await screenshot("history-pages");
       const entry = await find(".changes li", `${first} created`);
       assert.equal(String(await downloaded(async () => (await entry.$("button")).click())), `value of ${first}`);
+      await press(".changes li a", first);
+      await has(".way", first.split("/").at(-1));
+      await page.goBack();
+      await has(".pager", "39,803–40,002 of 40,002");
       await page.type("header input", `${last}/ \n`);
       await press(".unmatched a", last);
       await has(".absent", "does not exist");

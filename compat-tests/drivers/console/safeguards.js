@@ -91,6 +91,20 @@ await run(
       await has(".acl td", "sasl:bob");
       assert.doesNotMatch(await textOf(".acl td"), /world/);
     },
+    async "a private child needs an unverified password again"() {
+      await client.create("/personal");
+      await signIn("carol", "typo");
+      await open("/personal");
+      await press(".data button", "New child");
+      await page.type("dialog input", "mine");
+      await page.select("dialog select[name=acl]", "Only me");
+      await page.type("dialog input[name=repeated]", "secret");
+      await press("dialog button.main", "Create");
+      await has("dialog .bad", "not the password that you signed in with");
+      await page.locator("dialog input[name=repeated]").fill("typo");
+      await submit("Create");
+      await has(".acl td", "digest:carol");
+    },
     async "a large conflicting value can be downloaded"() {
       const other = "line\n".repeat(180_000);
       await client.create("/large", "first");

@@ -109,6 +109,10 @@ pub(super) async fn handle_search_request(
     let context = Arc::clone(&console.context);
     let search = move |token: CancellationToken| {
         let text = trim_pasted(&typed);
+        let substring = text.to_lowercase();
+        let text = Some(text.trim_end_matches('/'))
+            .filter(|path| !path.is_empty())
+            .unwrap_or(text);
         let is_path = below == path::ROOT_PATH && path::is_valid(text);
         // In a large tree, the search may stop before it reaches this path.
         let is_found = is_path && {
@@ -119,7 +123,7 @@ pub(super) async fn handle_search_request(
         let mut search = Search {
             context: &context,
             caller: &caller,
-            substring: text.to_lowercase(),
+            substring,
             is_path_search: typed.contains('/'),
             whole_path: is_found.then_some(text),
             pending: vec![PendingScan {
@@ -144,12 +148,12 @@ pub(super) async fn handle_search_request(
     console.run_blocking(search).await
 }
 
-/// Removes surrounding whitespace and trailing slashes, unless nothing else would remain.
+/// Removes surrounding whitespace, unless nothing else would remain.
 fn trim_pasted(typed: &str) -> &str {
-    let trimmed = typed.trim();
-    let shortest_first = [trimmed.trim_end_matches('/'), trimmed];
-    let text = shortest_first.into_iter().find(|text| !text.is_empty());
-    text.unwrap_or(typed)
+    match typed.trim() {
+        "" => typed,
+        trimmed => trimmed,
+    }
 }
 
 impl Search<'_> {
@@ -225,7 +229,7 @@ mod tests {
     #[test]
     fn pasted_text_is_trimmed_but_never_emptied() {
         for (typed, text) in [
-            (" /a/b/\n", "/a/b"),
+            (" /a/b/\n", "/a/b/"),
             ("a b ", "a b"),
             (" / ", "/"),
             ("  ", "  "),

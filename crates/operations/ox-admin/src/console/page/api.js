@@ -63,6 +63,7 @@
  * @typedef {{
  *   time_ms: number, member: number | null, session: string | null, client: string | null, text: string, users: string[],
  *   repetitions?: {count: number, first_ms: number}, sessions?: string[], is_folded?: boolean,
+ *   kind: string,
  * }} TimelineEntry
  * @typedef {{
  *   events: TimelineEntry[],

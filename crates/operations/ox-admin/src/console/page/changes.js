@@ -6,6 +6,7 @@ import { ConflictGuard } from "./conflict.js";
 import { Confirmation, announce, dialog } from "./dialog.js";
 import { button, fill, make } from "./dom.js";
 import { bytes, count, counted, join, visiblePath } from "./format.js";
+import { unverifiedPassword } from "./identity.js";
 import { runQuery } from "./query.js";
 import { download, jsonError, plainForm } from "./value.js";
 
@@ -157,8 +158,11 @@ export function create(parent) {
   );
   const choices = aclChoices(parent);
   const preview = make("div", { class: "new-acl" });
+  const repeated = make("input", { name: "repeated", type: "password", autocomplete: "new-password" });
+  const repetition = make("label", {}, "Repeat your password, because a mistyped one would lock you out", repeated);
   const showAcl = () => {
     const choice = choices[acl.selectedIndex];
+    repetition.hidden = !choice?.shown || unverifiedPassword === null;
     fill(preview, choice && aclTable({ acl: choice.shown ?? choice.sent }));
   };
   const acl = make("select", { name: "acl", onchange: showAcl }, ...choices.map(({ label }) => make("option", {}, label)));
@@ -169,14 +173,19 @@ export function create(parent) {
     make("label", {}, "Type", kind),
     make("label", {}, "ACL", acl),
     preview,
+    repetition,
   ];
-  const apply = () =>
-    change({
+  const apply = async () => {
+    if (!repetition.hidden && repeated.value !== unverifiedPassword) {
+      throw new Refused(0, "This is not the password that you signed in with. Correct it, or sign in again.");
+    }
+    return change({
       what: "create",
       path: join(parent.path, name.value),
       data: base64(data.value),
       kind: kind.value,
       acl: choices[acl.selectedIndex]?.sent,
     });
+  };
   return dialog(`New znode under ${visiblePath(parent.path)}`, "Create", parts, apply, { isEditor: true });
 }

@@ -4,6 +4,7 @@ import { ask } from "./api.js";
 import { facts, fill, make, put, table } from "./dom.js";
 import { count, counted, isClaimed, isSessionId, preciseTime, time, visible } from "./format.js";
 import { sessionLink } from "./links.js";
+import { disclosure } from "./navigation.js";
 import { Feed } from "./refresh.js";
 import { recentRequests } from "./requests.js";
 
@@ -40,15 +41,34 @@ export function show(place, client, signal) {
 }
 
 /** @param {TimelineEntry} entry */
-function eventCells({ time_ms, member, session, sessions = [], client, text, users, repetitions }) {
-  const series = repetitions ? `the last of ${count(repetitions.count)} since ${preciseTime(repetitions.first_ms)}: ` : "";
+function sessionCell({ kind, member, session, sessions = [], client, repetitions }) {
+  if (kind === "repeated-losses" && client) {
+    return hostLink(client, "several");
+  }
+  if (sessions.length < 2) {
+    return session && sessionLink(session);
+  }
   const links = make("ul", { class: "paths" }, ...sessions.map((id) => make("li", { "data-key": id }, sessionLink(id))));
+  return disclosure(`series ${member} ${repetitions?.first_ms}`, counted(sessions.length, "session"), links);
+}
+
+/**
+ * @param {string} client an address with a port
+ * @param {string} text
+ */
+const hostLink = (client, text) =>
+  make("a", { href: `#/events/${encodeURIComponent(client.replace(/:\d+$/, ""))}`, title: "Show this host's events" }, text);
+
+/** @param {TimelineEntry} entry */
+function eventCells(entry) {
+  const { time_ms, member, client, text, users, repetitions } = entry;
+  const series = repetitions ? `the last of ${count(repetitions.count)} since ${preciseTime(repetitions.first_ms)}: ` : "";
   return [
     // A series keeps its row while it grows.
     make("span", { "data-key": String(repetitions?.first_ms ?? time_ms) }, preciseTime(time_ms)),
     String(member ?? ""),
-    sessions.length > 1 ? make("details", {}, make("summary", {}, counted(sessions.length, "session")), links) : session && sessionLink(session),
-    client && make("a", { href: `#/events/${encodeURIComponent(client.replace(/:\d+$/, ""))}`, title: "Show this host's events" }, client),
+    sessionCell(entry),
+    client && hostLink(client, client),
     series + visible(text) + (users.some(isClaimed) ? " (digest users are unverified)" : ""),
   ];
 }

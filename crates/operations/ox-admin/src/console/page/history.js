@@ -5,6 +5,7 @@ import { announce } from "./dialog.js";
 import { button, facts, fill, make } from "./dom.js";
 import { counted, time, userNames, visible } from "./format.js";
 import { pathLink, sessionLink } from "./links.js";
+import { disclosure } from "./navigation.js";
 import { Pager } from "./pager.js";
 import { QUERY_TIMEOUT_MS, runQuery } from "./query.js";
 import { download } from "./value.js";
@@ -30,7 +31,8 @@ export class HistoryView {
     this.running = new AbortController();
     this.pager = new Pager("history", () => this.restart());
     this.list = make("div", {});
-    this.element = make("details", { ontoggle: () => this.restart() }, make("summary", {}, "History"), this.list);
+    this.element = disclosure("history-section", "History", this.list);
+    this.element.addEventListener("toggle", () => this.restart());
     signal.addEventListener("abort", () => this.cancel());
   }
 

@@ -10,6 +10,9 @@ const notice = byId("unverified");
 
 let currentUser = "";
 
+/** The user's password, until it has been verified. @type {string | null} */
+export let unverifiedPassword = null;
+
 /** The name for a user who has not entered a password. */
 let defaultName = "Anonymous";
 
@@ -27,6 +30,9 @@ export function showCertificate(identities) {
 /** @param {boolean} isVerified */
 export function showIdentity(isVerified) {
   const isPending = currentUser !== "" && !isVerified;
+  if (!isPending) {
+    unverifiedPassword = null;
+  }
   fill(button, isPending ? "Unverified" : currentUser || defaultName);
   byId("sign-out").hidden = currentUser === "";
   notice.hidden = !isPending;
@@ -64,5 +70,6 @@ export function signIn(onChange) {
 export async function switchUser(name, password) {
   const isVerified = await identify(name, password);
   currentUser = visible(name);
+  unverifiedPassword = password;
   showIdentity(isVerified);
 }

@@ -1,4 +1,6 @@
-/** What Back and Forward restore: a page's filter, the pages of its lists, and its scroll position. */
+/** What Back and Forward restore: a page's filter, the pages of its lists, its open sections, and its scroll position. */
+
+import { make } from "./dom.js";
 
 /** @type {Record<string, string>} A copy of the current history entry's state. */
 let state = {};
@@ -19,6 +21,18 @@ export const recall = (name) => state[name] ?? "";
 export function remember(name, value) {
   state[name] = value;
   history.replaceState(state, "");
+}
+
+/**
+ * Returns a section that is open if the user has left it open on this page.
+ * @param {string} name
+ * @param {string} summary
+ * @param {HTMLElement} content
+ */
+export function disclosure(name, summary, content) {
+  const element = make("details", { open: recall(name) !== "" }, make("summary", {}, summary), content);
+  element.addEventListener("toggle", () => element.isConnected && remember(name, element.open ? "open" : ""));
+  return element;
 }
 
 /**

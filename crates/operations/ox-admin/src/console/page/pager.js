@@ -40,6 +40,11 @@ export class Pager {
       element.disabled = cursor === null;
       return element;
     };
+    if (length === 0 && total > 0) {
+      // The list has shrunk, so this page lies beyond one of its ends.
+      remember(this.name, `${this.prefix}${next === null ? "before" : "after"}=`);
+      setTimeout(this.reload);
+    }
     const range = length ? `${count(start + 1)}–${count(start + length)}` : "None";
     const controls = () =>
       (previous !== null || next !== null) &&

@@ -28,8 +28,8 @@ export function show(place, text, signal) {
     const skipped = found.unreadable ? ` Skipped ${counted(found.unreadable, "subtree")} that you cannot read.` : "";
     return [
       make("p", { class: "soft", role: "status" }, `${first}${more}. Scanned ${counted(found.looked_at, "znode")}.${skipped}`),
-      unmatched && make("p", { class: "unmatched" }, "If ", pathLink(unmatched), " was deleted, its page has its history."),
       pager.frame(page, paths.length, make("ul", { class: "paths" }, ...paths.map((path) => make("li", {}, pathLink(path))))),
+      unmatched && make("p", { class: "unmatched" }, "If ", pathLink(unmatched), " was deleted, its page has its history."),
     ];
   });
 }
