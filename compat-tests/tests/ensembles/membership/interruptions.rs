@@ -161,7 +161,8 @@ impl Run {
             if self.line(sid).is_none() {
                 self.crashed.remove(&sid);
                 if is_running {
-                    self.ensemble.stop(sid);
+                    // A server that has just been restarted may not handle SIGTERM yet.
+                    self.ensemble.kill(sid);
                 }
             } else if !is_running && !self.crashed.contains(&sid) {
                 start_new_host(&mut self.ensemble, sid, &self.config)?;
