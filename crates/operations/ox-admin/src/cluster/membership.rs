@@ -110,7 +110,8 @@ impl ClusterService {
              reconfigEnabled=true and standaloneEnabled=false, and then use the shell's reconfig",
         )?;
         ensemble.reconfig.as_ref().ok_or(
-            "reconfig is disabled; set reconfigEnabled=true on every member, and do a rolling restart",
+            "reconfig is disabled; set reconfigEnabled=true on every member, and do a rolling restart. \
+             If a member is dead, that can lose the quorum; see 'Replacing a dead host' in the manual",
         )
     }
 
