@@ -11,7 +11,6 @@ use ox_server::service::TemporaryLimit;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventQuery, read_own_record};
-use super::preferred_leader::LeadershipOffer;
 use super::watch_page::WatchQuery;
 use super::{ClusterService, EncodedResult, QUERY_TIMEOUT, encode_outcome, encode_result};
 
@@ -62,6 +61,14 @@ pub enum MemberRequest {
         limit: Option<TemporaryLimit>,
     },
     OfferLeadership(LeadershipOffer),
+}
+
+/// A marked follower's offer to lead.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LeadershipOffer {
+    pub(super) member: i64,
+    /// How long the member has been serving clients.
+    pub(super) serving_ms: u64,
 }
 
 impl MemberRequest {

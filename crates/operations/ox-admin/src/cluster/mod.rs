@@ -63,8 +63,8 @@ pub use path_users::{PathUser, PathUsers};
 pub use quota_audit::{PathSample, QuotaAudit};
 pub use session_activity::{ClientDetails, ConnectionDetails, SessionActivity};
 pub use sessions::{SessionList, SessionSummary};
-pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
-pub use throttle::{AppliedRule, RateRule};
+pub use status::{ClusterStatus, Health, MemberStatus, RateRule, Role, Source};
+pub use throttle::AppliedRule;
 pub use token::AdminToken;
 pub(crate) use token::TokenFile;
 pub use top::{

@@ -10,21 +10,12 @@ use std::time::{Duration, Instant};
 
 use ox_proto::ServerId;
 use ox_replica::ServerMode;
-use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::ClusterService;
-use super::member::MemberRequest;
+use super::member::{LeadershipOffer, MemberRequest};
 pub(super) use policy::PreferencePolicy;
 use policy::{Decision, OFFER_INTERVAL, find_obstacle};
-
-/// A marked follower's offer to lead.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct LeadershipOffer {
-    member: i64,
-    /// How long the member has been serving clients.
-    serving_ms: u64,
-}
 
 impl ClusterService {
     /// Offers to lead whenever this member is a marked follower, and times its own terms as the leader.

@@ -1,5 +1,7 @@
 //! The status of an ensemble, and the assessment of its health.
 
+mod rate_rules;
+
 use std::fmt;
 
 use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId, Zxid};
@@ -9,8 +11,9 @@ use ox_zab::failures_tolerated;
 use serde::{Deserialize, Serialize};
 
 use super::Election;
-use super::throttle::{RateRule, combine_rules};
 use crate::address::{is_wildcard, reachable_address};
+pub use rate_rules::RateRule;
+use rate_rules::combine_rules;
 
 /// The lag, in transactions, above which a member is degraded.
 const MAX_HEALTHY_LAG: i64 = 10_000;
