@@ -124,7 +124,7 @@ fn rate_limit_addresses_are_normalized() {
         ("::ffff:10.0.0.7", "10.0.0.7"),
         ("/10.0.0.7", "10.0.0.7"),
         ("10.0.0.0/8", "10.0.0.0/8"),
-        ("2001:db8::/32", "2001:db8::/32"),
+        ("2001:DB8::/32", "2001:db8:0:0:0:0:0:0/32"),
     ] {
         let start = minimal_fixture(&format!("requestRate.a=5 ip:{address}\n"));
         let expected = RateScope::Addresses(identity.into());
