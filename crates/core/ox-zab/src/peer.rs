@@ -123,6 +123,8 @@ pub struct Peer {
     /// Whether a reconfiguration has designated the leader, so that the next role starts without an
     /// election.
     is_appointed: bool,
+    /// Whether the current role has started in that way.
+    has_appointed_role: bool,
     /// The number of consecutive times that this server disconnected from a leader before serving
     /// clients.
     failures: usize,
@@ -217,6 +219,7 @@ impl Peer {
             state: RoleState::Waiting,
             is_established: false,
             is_appointed: false,
+            has_appointed_role: false,
             failures: 0,
             was_unreachable: false,
             is_exhausted: false,
@@ -378,8 +381,10 @@ impl Peer {
             PeerInput::PeerDisconnected { server } => {
                 self.recovery.on_peer_closed(server);
                 self.update_voting_constraints(now);
-                // The leader has probably exited, so do not wait for the connection attempt.
+                // The leader has probably exited, so do not wait for the connection attempt. After a
+                // reconfiguration, however, Apache ZooKeeper closes all of its election connections.
                 if let RoleState::Learning(learner) = &self.state
+                    && !self.has_appointed_role
                     && learner.leader() == server
                     && learner.is_connecting()
                 {

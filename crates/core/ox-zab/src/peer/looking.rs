@@ -266,6 +266,7 @@ impl Peer {
             "a role must start from durable state"
         );
         self.recovery.on_role_started(is_designated);
+        self.has_appointed_role = is_designated;
         let early = self.pending_links.take_all();
         let min_epoch = self.min_epoch;
         self.is_established = false;

@@ -81,6 +81,8 @@ pub(crate) struct SimulatedEnsemble {
     syncs: VecDeque<(ServerId, LinkId)>,
     /// The blocked network paths. In each pair, the first server cannot connect to the second.
     pub(crate) cut: BTreeSet<(ServerId, ServerId)>,
+    /// Whether a leader closes its election connection to each learner that is dialing it.
+    pub(crate) restarts_election_listener: bool,
     /// The last setting of overtaking, by sender and recipient.
     pub(crate) overtaking: BTreeMap<(i64, i64), bool>,
     /// The packets delivered to fake learners.
@@ -122,6 +124,7 @@ impl SimulatedEnsemble {
             next: 1,
             syncs: VecDeque::new(),
             cut: BTreeSet::new(),
+            restarts_election_listener: false,
             overtaking: BTreeMap::new(),
             received: BTreeMap::new(),
             closed: BTreeSet::new(),
@@ -545,7 +548,11 @@ impl SimulatedEnsemble {
                 }
             }
             NetworkAction::Dial { server: to } => {
-                self.dial(id, to, |link| PeerInput::Accepted { link })
+                if self.restarts_election_listener {
+                    let closed = PeerInput::PeerDisconnected { server: to };
+                    self.due.push_back((id, ServerEvent::Input(closed)));
+                }
+                self.dial(id, to, |link| PeerInput::Accepted { link });
             }
             NetworkAction::DialMaster { server: to } => {
                 self.dial(id, to, |link| PeerInput::AcceptedObserver { link });

@@ -175,6 +175,8 @@ fn removed_leader_hands_over_without_election() {
             .sum::<usize>()
     };
     let before = elections(&mut world);
+    // A successor that runs Apache ZooKeeper does this.
+    world.restarts_election_listener = true;
     let zxid = world.propose_reconfig(config_with_members(&[1, 2], &[]));
     world.run_until(10_000, |world| {
         let leader = world.leader().is_some_and(|leader| leader != ServerId(3));
