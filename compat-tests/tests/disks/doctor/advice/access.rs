@@ -16,6 +16,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("EXPOSE-1", "set_an_acl", restrict_children),
     ("QUOTA-1", "raise_the_quota", raise_quota),
     ("QUOTA-2", "delete_the_znode", delete_invalid_quota),
+    ("QUOTA-3", "protect_and_enforce_it", enforce_quota),
 ];
 
 const SHELL: &str = "oxkeeper shell -server zoo.cfg";
@@ -80,6 +81,18 @@ fn raise_quota(incident: &mut Incident) -> Outcome {
         .with_value("ZNODE", "/few")
         .run(SHELL);
     incident.write_until_snapshot();
+    Ok(())
+}
+
+fn enforce_quota(incident: &mut Incident) -> Outcome {
+    let advice = diagnose_after(incident, &["create /few", "setquota -N 1 /few"])?;
+    advice.assert_contains("the hard quotas of /few are not enforced");
+    incident.shell(&format!(
+        "{SHELL} setAcl -R /zookeeper/quota world:anyone:r"
+    ));
+    incident.reload("enforceQuota", "true");
+    let refusal = advice.execute(&format!("{SHELL} create /few/a"), &[1]);
+    refusal.assert_contains("Quota");
     Ok(())
 }
 
