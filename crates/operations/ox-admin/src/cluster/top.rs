@@ -101,27 +101,31 @@ pub struct SubtreeSize {
     pub bytes: f64,
 }
 
+fn combined_load(requests_per_second: f64, bytes_per_second: f64) -> f64 {
+    requests_per_second + bytes_per_second / BYTES_PER_REQUEST
+}
+
 impl ClientActivity {
     fn load(&self) -> f64 {
-        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+        combined_load(self.requests_per_second, self.bytes_per_second)
     }
 }
 
 impl HostActivity {
     fn load(&self) -> f64 {
-        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+        combined_load(self.requests_per_second, self.bytes_per_second)
     }
 }
 
 impl UserActivity {
     fn load(&self) -> f64 {
-        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+        combined_load(self.requests_per_second, self.bytes_per_second)
     }
 }
 
 impl SubtreeActivity {
     fn load(&self) -> f64 {
-        self.operations_per_second + self.received_bytes_per_second / BYTES_PER_REQUEST
+        combined_load(self.operations_per_second, self.received_bytes_per_second)
     }
 }
 
