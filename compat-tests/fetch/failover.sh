@@ -1,6 +1,7 @@
 # Sourced by fetch.sh: the clients that the suite `failover` needs. `matrix` and `degraded` also use them.
 # shellcheck shell=bash disable=SC2154 # here, cache and log are fetch.sh's
-jars Curator 5.9.0 pom-curator.xml clients/curator-5.9.0 curator.version
+# shellcheck source=/dev/null # Curator 5
+. "$here/fetch/gate/curator.sh"
 
 go_client() {
     local want

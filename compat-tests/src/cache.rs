@@ -40,8 +40,7 @@ pub fn server_jars(version: ApacheVersion) -> Result<String, SkipReason> {
     Ok(format!("{}/*", jars.display()))
 }
 
-/// Returns the class path of a Java client release, such as `java-3.4.14`. These releases are used
-/// only by the full client compatibility matrix.
+/// Returns the class path of a Java client release, such as `java-3.4.14`.
 pub fn client_jars(name: &str) -> Result<String, SkipReason> {
     require_command("java")?;
     Ok(format!("{}/*", client_dir(name)?.display()))
@@ -61,7 +60,7 @@ pub fn app_jars(name: &str) -> Result<String, SkipReason> {
     Ok(format!("{}/*", jars.display()))
 }
 
-/// Returns the directory of a client library that only the full client compatibility matrix uses.
+/// Returns the directory of a client library of the client compatibility matrix.
 pub fn client_dir(name: &str) -> Result<PathBuf, SkipReason> {
     download_dir(&format!("clients/{name}"), "fetch.sh matrix")
 }
