@@ -84,7 +84,7 @@ jars "Curator's tests" 5.9.0 pom-curator-tests.xml peers/curator curator.version
 jars "Apache's tests" 3.10.0 pom-apache-tests.xml peers/apache
 kazoo_suite
 go_suite
-crate_suite zookeeper-client 0.11.2 --features tokio --test zookeeper <<END
+crate_suite zookeeper-client 0.11.3 --features tokio --test zookeeper <<END
 [dev-dependencies.testcontainers]
 path = "../testcontainers"
 END

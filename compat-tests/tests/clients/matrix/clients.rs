@@ -130,7 +130,7 @@ pub(crate) fn all_clients() -> Vec<ClientLibrary> {
         ClientLibrary::new(("node-zookeeper-client", "1.2.1", "npm"), |_| {
             prepare_node_program()
         }),
-        ClientLibrary::new(("zookeeper-client (Rust)", "0.11.2", "crates.io"), |_| {
+        ClientLibrary::new(("zookeeper-client (Rust)", "0.11.3", "crates.io"), |_| {
             let program = cache::client_dir("rust")?.join("debug/matrix");
             Ok(Box::new(move || {
                 command_with_timeout(WAIT_TIMEOUT, &program)

@@ -85,7 +85,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
         ),
         suite(
             "zookeeper-client",
-            "0.11.2",
+            "0.11.3",
             "crates.io",
             49,
             false,
