@@ -67,6 +67,15 @@ fn write_survives_a_kill_and_a_streamed_backup() {
 
 #[test]
 #[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
+fn server_warns_if_resident_memory_is_unknown() {
+    let home = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(&mut oxkeeper(home.path(), "serve 0 data"));
+    let warning = "the system does not report resident memory";
+    server.process.wait_for_log(warning);
+}
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 fn restore_and_repair_are_refused_unless_the_directory_is_known_to_be_unused() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();

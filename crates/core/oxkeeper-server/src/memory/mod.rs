@@ -30,6 +30,12 @@ const SHORT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Starts to sample the memory of the process and react to it. The caller must wake the thread for the
 /// [`GrowthTrigger`](crate::tree_growth::GrowthTrigger).
 pub(crate) fn spawn_memory_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
+    if ox_platform::current().anonymous_memory().is_none() {
+        tracing::warn!(
+            "the system does not report resident memory, so only the tree's memory is limited; \
+             monitor the memory of this process externally"
+        );
+    }
     let mut monitor = MemoryMonitor::default();
     MonitorThread::spawn("Memory Monitor", context, move |context| {
         monitor.poll(context)
