@@ -54,14 +54,9 @@ fn telegraf_gathers_as_from_apache() -> Result<(), SkipReason> {
     let apache = gather_in_each_state(&telegraf, ServerKind::reference())?;
     let oxkeeper = gather_in_each_state(&telegraf, ServerKind::Oxkeeper)?;
     let states = [Some("leader"), Some("follower"), None];
-    for ((mut apache, oxkeeper), state) in apache.into_iter().zip(oxkeeper).zip(states) {
-        if state.is_none() {
-            // Oxkeeper still reports its data state, so Telegraf finds some metrics.
-            let last = apache.errors.pop();
-            assert_eq!(last.as_deref(), Some("no metrics in mntr response"));
-        }
+    for ((apache, oxkeeper), state) in apache.into_iter().zip(oxkeeper).zip(states) {
         assert_eq!(oxkeeper.errors, apache.errors);
-        assert_eq!(oxkeeper.tags["state"], state.unwrap_or(""), "{oxkeeper:?}");
+        assert_eq!(oxkeeper.tags["state"].as_str(), state, "{oxkeeper:?}");
         assert_eq!(apache.tags["state"].as_str(), state, "{apache:?}");
         let [theirs, ours] = [apache.fields, oxkeeper.fields].map(Option::unwrap_or_default);
         let shared = Vec::from_iter(ours.keys().filter(|key| theirs.contains_key(*key)));
