@@ -68,7 +68,7 @@ impl AdmissionLimits {
             max_window_bytes: share.min(MAX_WINDOW_BYTES),
             horizon_ms,
             intake_bytes: 2 << 20,
-            min_request_bytes: 128,
+            min_request_bytes: 512,
             small_submission_bytes: 16 << 10,
             messages_per_turn: 64,
         }

@@ -39,7 +39,7 @@ fn every_connection_has_a_part_in_each_commit() {
     let mut in_flight = Vec::from_iter(poll(&mut submission(1, 2 << 20), &intake));
     let mut waiting = Vec::from_iter((0..256).map(|_| submission(1000, 60)));
     assert!(waiting.iter_mut().all(|next| poll(next, &intake).is_none()));
-    // The intake holds 16,384 such requests.
+    // The intake holds 4,096 such requests.
     for commit in 0..3 {
         in_flight.clear();
         for next in &mut waiting {
@@ -48,7 +48,7 @@ fn every_connection_has_a_part_in_each_commit() {
         let parts = in_flight
             .iter()
             .map(|part| (part.requests[0].xid, part.requests.len()));
-        assert_eq!(Vec::from_iter(parts), [(Xid(commit * 64), 64); 256]);
+        assert_eq!(Vec::from_iter(parts), [(Xid(commit * 16), 16); 256]);
         assert!(waiting.iter_mut().all(|next| poll(next, &intake).is_none()));
     }
 }
