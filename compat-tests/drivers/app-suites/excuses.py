@@ -45,6 +45,13 @@ EXCUSES = {
         failures=2,
         runs=16,
     ),
+    # Pausing the controller for a second when the broker returns fails the test on both servers.
+    "ControllerIntegrationTest.testAlterPartitionErrorsAfterUncleanElection()": Excuse(
+        cause="the test takes a stopped broker for the new leader, and reads the state too early",
+        symptom="UncleanElection(ControllerIntegrationTest.scala:1371)",
+        failures=4,
+        runs=24,
+    ),
     "TestZKDelegationTokenSecretManager.testNodesLoadedAfterRestart": Excuse(
         cause="Hadoop reads a Curator cache without waiting for it to load",
         symptom="good dt should be in memory!",
